@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use weir::ids::SessionId;
+use weir::ids::{PublicKey, SessionId};
 use weir::runtime::clock::Clock;
 use weir::runtime::storage::redis::{Member, RedisStorage};
 use weir::runtime::storage::{Storage, StorageWrite};
@@ -58,6 +58,7 @@ fn appends() {
     let mut connection = client.get_connection().expect("it listens");
     let hour = Duration::from_secs(3_600);
     let member = Member {
+        key: PublicKey([0; 32]),
         address: ([127, 0, 0, 1], 1).into(),
         is_encrypted: false,
         host: String::new(),

@@ -69,7 +69,7 @@ pub enum UpdateKey {
 }
 
 /// Names one check of a state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ProbeId(pub u64);
 
 impl fmt::Display for ProbeId {
@@ -91,6 +91,11 @@ impl fmt::Display for NodeId {
     }
 }
 
+/// The public half of an Ed25519 key, by which other nodes know one run of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PublicKey(pub [u8; 32]);
+
 /// Names one solver worker of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -106,6 +111,11 @@ impl fmt::Display for WorkerId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SubscriptionId(pub u64);
+
+impl SubscriptionId {
+    /// A listener of a session at another node, which alone knows its number.
+    pub const RELAYED: Self = Self(0);
+}
 
 /// How many accepted changes a state of the system contains. A system starts at version 0.
 #[derive(

@@ -1,7 +1,7 @@
 //! weir keeps large sparse linear systems solved while their numbers change.
 //!
 //! Layers, each naming only what stands before it:
-//! `ids → solver → policy → protocol → runtime → stream → session → node → http | simulation → cli`.
+//! `ids → solver → policy → protocol → runtime → stream → session → swarm → node → http | simulation → cli`.
 //! `ARCHITECTURE.md` has the map, the invariants and where to start reading.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -16,6 +16,7 @@ pub mod runtime;
 pub mod session;
 pub mod simulation;
 pub mod stream;
+pub mod swarm;
 
 pub use weir_solver::solver;
 

@@ -24,12 +24,13 @@ use crate::cli::bytes::parse_bytes;
 use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::serve::access::AccessArguments;
 use crate::cli::serve::keeping::KeepingArguments;
-use crate::http::server::{HttpConfig, Running, bind, serve_at};
+use crate::http::server::{HttpConfig, Running, bind, listen, serve_at};
 use crate::http::tls::Tls;
 use crate::ids::NodeId;
 use crate::node::{Node, Restoration};
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
+use crate::runtime::links::tls::TlsLinks;
 use crate::runtime::recording::Recording;
 
 const EXAMPLES: &str = "\
@@ -275,15 +276,24 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         let _ = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
         let bound = socket.local_addr().ok().and_then(|bound| bound.as_socket());
         let (port, bound) = (http.bind.port(), bound.unwrap_or(http.bind));
+        let links = Arc::new(TlsLinks::generate());
         let mut storage = match arguments.keeping.open(
             port,
             bound,
             http.tls.is_some(),
+            links.key(),
             node.session_duration_max,
         ) {
             Ok(storage) => storage,
             Err(code) => return code,
         };
+        if storage.as_ref().is_some_and(|storage| storage.lease().is_some()) {
+            // Other nodes take one for dead that has a lease and refuses connections.
+            if let Err(error) = listen(&socket) {
+                return cannot_listen(error);
+            }
+            http.links = Some(links);
+        }
         let authenticator = arguments.access.authenticator(bound, storage.as_deref_mut());
         match authenticator {
             Ok(authenticator) => http.authenticator = authenticator,
@@ -293,7 +303,8 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             Ok(recording) => recording,
             Err(code) => return code,
         };
-        let node = Node::launch_with(&node, NodeId(0), storage, recording);
+        let links = http.links.clone().map(|links| links as _);
+        let node = Node::launch_with(&node, NodeId(0), storage, links, recording);
         if let Err(code) = restore(&node).await {
             return code;
         }

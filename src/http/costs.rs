@@ -190,7 +190,7 @@ async fn await_solved(
     }
     let settled = latest.into_iter().map(|(session, version)| async move {
         // A session that cannot be read any more has solved nothing that anybody could see.
-        let reading = access.node.read_solved(session, version, wait).await.ok();
+        let reading = access.node.read_solved(session, version, wait, Some(&[])).await.ok();
         let reading = reading.filter(|reading| reading.state.is_some());
         (session, reading.and_then(|reading| reading.status.settled_version))
     });

@@ -103,6 +103,9 @@ impl From<NodeError> for HttpProblem {
             NodeError::Elsewhere { owner, .. } => {
                 Problem::elsewhere(detail, &owner.to_string())
             }
+            NodeError::Unreachable { owner } => Problem::unreachable(detail, &owner.to_string()),
+            NodeError::Unavailable(unavailable) => unavailable.into(),
+            NodeError::NotRelayed => Problem::new(ProblemKind::Internal, detail),
             NodeError::NotRestored { .. } => Problem::new(ProblemKind::UnknownSession, detail),
             NodeError::Forbidden(right) => Problem::forbidden(right),
             NodeError::UnknownSession(_) => Problem::new(ProblemKind::UnknownSession, detail),
@@ -136,6 +139,7 @@ impl From<CostsUnavailable> for Problem {
                     "send it again under the same `sequence` or `update_id`: it counts once",
                 ),
             CostsUnavailable::Elsewhere(_, owner) => Self::elsewhere(detail, &owner.to_string()),
+            CostsUnavailable::Unreachable(owner) => Self::unreachable(detail, &owner.to_string()),
             CostsUnavailable::Refused(refused) => *HttpProblem::from(NodeError::Refused(refused)).0,
             CostsUnavailable::Unreadable(_) => Self::new(ProblemKind::UnknownSession, detail),
             CostsUnavailable::TooManyPending { .. } => {

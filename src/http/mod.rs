@@ -21,6 +21,7 @@ mod negotiation;
 pub mod openapi;
 mod pages;
 mod picture;
+mod port;
 mod pump;
 pub mod received;
 mod routes;

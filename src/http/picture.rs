@@ -7,9 +7,9 @@ use crate::http::access::Access;
 use crate::http::address::session_of;
 use crate::http::error::HttpProblem;
 use crate::http::negotiation::negotiate;
-use crate::node::SessionPicture;
 use crate::protocol::picture::PictureDocument;
 use crate::protocol::problem::Problem;
+use crate::session::question::SessionPicture;
 
 /// Places for the unknowns, and what joins them; `x` itself is read from `…/solution`.
 pub async fn picture(

@@ -1,52 +1,43 @@
 //! The HTTP server: its settings, how it is started beside a node, how it drains and stops.
 
-use socket2::{Domain, Socket, TcpKeepalive, Type};
+use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_http::error::DispatchError;
-use actix_http::{ConnectionType, HttpService, Protocol};
+use actix_http::{ConnectionType, HttpService};
 use actix_server::Server;
 use actix_service::{IntoServiceFactory, ServiceFactoryExt, fn_service, map_config};
 use actix_web::body::{BodySize, EitherBody, MessageBody};
 use actix_web::dev::{AppConfig, ServerHandle, ServiceRequest, ServiceResponse};
 use actix_web::http::{Method, Version};
 use actix_web::middleware::Next;
-use actix_web::rt::net::TcpStream;
 use actix_web::rt::task::JoinHandle;
 use actix_web::web::Data;
 use actix_web::{App, Error, middleware};
-use futures_util::future::{Either, select};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{Semaphore, watch};
 
 use crate::http::access::{self, Authenticator, Door, Proxy};
 use crate::http::body::BodyLimits;
-use crate::http::connection::{Connection, CountedBody, Wire};
+use crate::http::connection::{Connection, CountedBody};
 use crate::http::cross_origin::{self, AllowedOrigins};
 use crate::http::final_newline;
 use crate::http::hosts::{self, AllowedHosts};
 use crate::http::intake::Intake;
+use crate::http::port::Port;
 use crate::http::routes;
 use crate::http::shared::Shared;
 use crate::http::tls::{Tls, Transport};
 use crate::http::unread_body::{LINGER, WatchedBody, throw_away};
 use crate::node::Node;
 use crate::runtime::clock::Clock;
+use crate::runtime::links::tls::TlsLinks;
 
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 1_024;
-
-/// What the system holds for a client before it is sent. By default it takes megabytes and asks for more only when a
-/// third of them is gone: slow readers then see old states, and look as if they took nothing.
-#[cfg(target_os = "linux")]
-const UNSENT_BYTES_MAX: u32 = 128 << 10;
-
-/// What was sent to a client may be without an answer for so long.
-const UNTAKEN_MAX: Duration = Duration::from_secs(60);
 
 /// Connections that one thread serves at the same time, where as many files may be open.
 const CONNECTIONS_MAX: u64 = 25_600;
@@ -88,6 +79,8 @@ pub struct HttpConfig {
     pub proxies: Vec<Proxy>,
     /// Plain HTTP without.
     pub tls: Option<Arc<Tls>>,
+    /// Lets other nodes in at the same port.
+    pub links: Option<Arc<TlsLinks>>,
 }
 
 impl HttpConfig {
@@ -109,6 +102,7 @@ impl HttpConfig {
             authenticator: None,
             proxies: vec![],
             tls: None,
+            links: None,
         }
     }
 }
@@ -145,6 +139,14 @@ pub fn bind(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
+/// Has connections wait until they are served, and no longer refused. A thousand may come at once.
+///
+/// # Errors
+/// When another server listens there by now.
+pub fn listen(socket: &Socket) -> io::Result<()> {
+    socket.listen(BACKLOG)
+}
+
 /// As [`serve`], at an address that was taken before.
 ///
 /// # Errors
@@ -176,8 +178,7 @@ pub fn serve_at(socket: Socket, config: &HttpConfig, node: Node) -> io::Result<R
         silence_limit: config.keep_alive,
         draining: drained,
     });
-    // A thousand clients may come at once.
-    socket.listen(BACKLOG)?;
+    listen(&socket)?;
     let listener = TcpListener::from(socket);
     let address = listener.local_addr()?;
     let server = Server::build()
@@ -186,7 +187,8 @@ pub fn serve_at(socket: Socket, config: &HttpConfig, node: Node) -> io::Result<R
         .disable_signals()
         .shutdown_timeout(1);
     let (stopping, keep_alive) = (server.graceful_shutdown_signal(), config.keep_alive);
-    let tls = config.tls.clone();
+    let port =
+        Arc::new(Port { tls: config.tls.clone(), links: config.links.clone(), node: node.clone() });
     let service = move || {
         let app = App::new()
             .app_data(shared.clone())
@@ -218,14 +220,12 @@ pub fn serve_at(socket: Socket, config: &HttpConfig, node: Node) -> io::Result<R
                 extensions.insert(wire.connection());
             })
             .finish(map_config(app, |()| AppConfig::default()));
-        let (clock, tls) = (shared.clock.clone(), tls.clone());
+        let (clock, port) = (shared.clock.clone(), Arc::clone(&port));
         let accept = move |socket| {
-            let (clock, tls) = (clock.clone(), tls.clone());
+            let (clock, port) = (clock.clone(), Arc::clone(&port));
             async move {
-                match select(pin!(begin(socket, tls)), pin!(clock.sleep(keep_alive))).await {
-                    Either::Left((begun, _)) => Ok(begun?),
-                    Either::Right(_) => Err(DispatchError::SlowRequestTimeout),
-                }
+                let begun = clock.within(keep_alive, port.begin(socket)).await;
+                Ok(begun.ok_or(DispatchError::SlowRequestTimeout)??)
             }
         };
         fn_service(accept).and_then(http)
@@ -294,33 +294,6 @@ async fn end_with_connection<B: MessageBody + 'static>(
             EitherBody::right(CountedBody { body: body.boxed(), _request: open })
         }),
     })
-}
-
-/// Takes a connection as soon as its client says something, with the version of HTTP that it is going to speak.
-async fn begin(
-    socket: TcpStream,
-    tls: Option<Arc<Tls>>,
-) -> io::Result<(Transport, Protocol, Option<SocketAddr>)> {
-    /// RFC 9113 §3.4, as much of it as tells.
-    const PREFACE: &[u8; 12] = b"PRI * HTTP/2";
-    let mut first = [0; PREFACE.len()];
-    socket.peek(&mut first).await?;
-    socket.set_nodelay(true)?;
-    // Whoever has vanished, or takes nothing for so long, makes room for others.
-    let options = socket2::SockRef::from(&socket);
-    options.set_tcp_keepalive(&TcpKeepalive::new().with_time(UNTAKEN_MAX))?;
-    #[cfg(target_os = "linux")]
-    {
-        options.set_tcp_user_timeout(Some(UNTAKEN_MAX))?;
-        options.set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
-    }
-    let peer = socket.peer_addr().ok();
-    let (transport, protocol) = match tls {
-        Some(tls) => tls.accept(socket, first[0]).await?,
-        None if first == *PREFACE => (Transport::Left(Wire::new(socket)), Protocol::Http2),
-        None => (Transport::Left(Wire::new(socket)), Protocol::Http1),
-    };
-    Ok((transport, protocol, peer))
 }
 
 impl Running {

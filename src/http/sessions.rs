@@ -13,7 +13,7 @@ use crate::http::negotiation::{negotiate, stream_format};
 use crate::http::solve_stream::open;
 use crate::http::stream_body::{Listening, stream_response};
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
-use crate::node::NodeError;
+use crate::node::{Listing, NodeError};
 use crate::policy::access::Right;
 use crate::protocol::frame::EndReason;
 use crate::protocol::json::{Fault, Faults};
@@ -54,7 +54,8 @@ pub async fn create(
     let mut status = access.node.status(session).await?;
     if let Some(wait) = wait {
         // It is open, whatever becomes of it meanwhile.
-        let reading = access.node.read_solved(session, SystemVersion::default(), wait).await;
+        let reading =
+            access.node.read_solved(session, SystemVersion::default(), wait, Some(&[])).await;
         status = reading.map_or(status, |reading| reading.status);
     }
     let location = format!("/api/v1/sessions/{session}");
@@ -85,7 +86,7 @@ pub async fn listen(
     if let Some(from) = from {
         let status = access.node.status(session).await?;
         if status.state == SessionState::Ended && from > status.sequence {
-            let is_draining = status.end_reason == Some(EndReason::Draining.as_str());
+            let is_draining = status.end_reason == Some(EndReason::Draining);
             return Ok(match is_draining && format == StreamFormat::Sse {
                 // A browser comes again after an empty stream, and never after any other answer than 200.
                 true => HttpResponse::Ok()
@@ -203,7 +204,7 @@ pub async fn health(access: Access) -> Result<HttpResponse, HttpProblem> {
     Ok(response.insert_header(("cache-control", "no-store")).json(Health::from(status)))
 }
 
-/// `GET /api/v1/status`: the node and its sessions, oldest first.
+/// `GET /api/v1/status`: the node, and the sessions of all nodes.
 pub async fn node_status(
     request: HttpRequest,
     access: Access,
@@ -213,10 +214,13 @@ pub async fn node_status(
         Err(NodeError::Forbidden(_)) => None,
         status => Some(status?),
     };
-    let sessions = access.node.list(LISTED_MAX).await?;
-    Ok(HttpResponse::Ok()
-        .insert_header(("cache-control", "no-store"))
-        .json(NodeOverview { node, sessions }))
+    let Listing { sessions, silent_nodes } = access.node.list(LISTED_MAX).await?;
+    let silent_nodes = silent_nodes.iter().map(ToString::to_string).collect();
+    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(NodeOverview {
+        node,
+        sessions,
+        silent_nodes,
+    }))
 }
 
 struct ListeningOptions {

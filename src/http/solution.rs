@@ -47,23 +47,20 @@ pub async fn solution(
     let session = session_of(&path)?;
     let Asked { indices, wait, mut at_least } = asked_of(&request)?;
     let reading = match wait {
-        None => access.node.read(session, None).await?,
+        None => access.node.read(session, None, indices.as_deref()).await?,
         Some(wait) => {
             let version = match at_least {
                 Some(version) => version,
                 None => access.node.status(session).await?.system_version,
             };
             at_least = Some(version);
-            access.node.read_solved(session, version, wait).await?
+            access.node.read_solved(session, version, wait, indices.as_deref()).await?
         }
     };
     access.confirm().await?;
     let is_settled = reading.solves(at_least);
     let x = reading.state.as_ref().map(|state| Arc::clone(&state.x));
-    let x = match &indices {
-        Some(indices) => chosen(x, indices, reading.status.unknowns)?,
-        None => x,
-    };
+    check_indices(indices.as_deref().unwrap_or_default(), reading.status.unknowns)?;
     let response = headed(&reading, is_settled);
     if format == "application/octet-stream" {
         return Ok(binary(response, x));
@@ -85,7 +82,7 @@ fn headed(reading: &Reading, is_settled: bool) -> HttpResponseBuilder {
         response.insert_header(("weir-settled-version", version.0.to_string()));
     }
     if let Some(reason) = status.end_reason {
-        response.insert_header(("weir-end-reason", reason));
+        response.insert_header(("weir-end-reason", reason.as_str()));
     }
     if let Some(outdated_ms) = status.outdated_ms {
         response.insert_header(("weir-outdated-ms", outdated_ms.to_string()));
@@ -98,7 +95,7 @@ fn headed(reading: &Reading, is_settled: bool) -> HttpResponseBuilder {
         if let Some(accuracy) = &state.accuracy {
             let Accuracy { error_bound, certainty, undetermined, undetermined_more } = accuracy;
             if let Some(certainty) = certainty {
-                response.insert_header(("weir-certainty", *certainty));
+                response.insert_header(("weir-certainty", certainty.as_str()));
             }
             let parts = undetermined.len() + undetermined_more;
             response
@@ -135,7 +132,7 @@ fn described(reading: &Reading, is_settled: bool, indices: Option<Vec<u32>>) -> 
         object.integer("settled_version", version.0);
     }
     if let Some(reason) = status.end_reason {
-        object.text("end_reason", reason);
+        object.text("end_reason", reason.as_str());
     }
     if let Some(obstacle) = &status.obstacle {
         object.text("obstacle", obstacle);
@@ -201,12 +198,8 @@ fn in_pieces(
     })
 }
 
-/// The entries of `x` at `indices`, of which each must be below `unknowns`.
-fn chosen(
-    x: Option<Arc<Vec<f64>>>,
-    indices: &[u32],
-    unknowns: usize,
-) -> Result<Option<Arc<Vec<f64>>>, Problem> {
+/// Each of them must be below `unknowns`.
+fn check_indices(indices: &[u32], unknowns: usize) -> Result<(), Problem> {
     let mut faults = Faults::default();
     for (position, &index) in indices.iter().enumerate() {
         if index as usize >= unknowns {
@@ -220,7 +213,7 @@ fn chosen(
     if !faults.is_empty() {
         return Err(Problem::of_faults(ProblemKind::UnknownIndex, &faults));
     }
-    Ok(x.map(|x| Arc::new(indices.iter().map(|&index| x[index as usize]).collect())))
+    Ok(())
 }
 
 fn asked_of(request: &HttpRequest) -> Result<Asked, Problem> {

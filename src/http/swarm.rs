@@ -26,7 +26,8 @@ pub async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse,
         });
         [describe(own, sessions, true)].into_iter().chain(others).collect()
     });
-    let status = SwarmStatus { nodes, outdated_ms };
+    let refused_links = sessions.and(access.node.refused_links());
+    let status = SwarmStatus { nodes, refused_links, outdated_ms };
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
 }
 

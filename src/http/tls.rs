@@ -14,7 +14,7 @@ use rustls::crypto::ring;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::io::{AsyncWriteExt, copy, sink};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
@@ -27,7 +27,7 @@ use crate::runtime::file_version::FileVersion;
 pub type Transport = Either<Wire, Box<TlsStream<Wire>>>;
 
 /// The first byte of every client that speaks TLS (RFC 8446 §5.1).
-const HANDSHAKE: u8 = 22;
+pub const HANDSHAKE: u8 = 22;
 
 /// A certificate and its key, as their files stand.
 #[derive(Debug)]
@@ -75,17 +75,12 @@ impl Tls {
         })
     }
 
-    /// Shakes hands with a client that has sent its `first` byte. One that speaks plain HTTP is told to use TLS.
+    /// Finishes the handshake that a client has begun.
     ///
     /// # Errors
     /// The two do not agree, or the client has gone.
-    pub async fn accept(&self, socket: TcpStream, first: u8) -> io::Result<(Transport, Protocol)> {
-        if first != HANDSHAKE {
-            refuse(socket).await?;
-            return Err(io::Error::other("the client does not speak TLS"));
-        }
-        let acceptor = TlsAcceptor::from(self.config());
-        let encrypted = acceptor.accept(Wire::encrypted(socket)).await?;
+    pub async fn accept(&self, begun: StartHandshake<Wire>) -> io::Result<(Transport, Protocol)> {
+        let encrypted = begun.into_stream(self.config()).await?;
         let protocol = match encrypted.get_ref().1.alpn_protocol() {
             Some(b"h2") => Protocol::Http2,
             _ => Protocol::Http1,
@@ -167,8 +162,8 @@ fn read<T>(
     })
 }
 
-/// Answers a client that speaks plain HTTP.
-async fn refuse(mut socket: TcpStream) -> io::Result<()> {
+/// Tells a client that speaks plain HTTP to use TLS.
+pub async fn refuse_plain(mut socket: TcpStream) -> io::Result<()> {
     let mut problem =
         Problem::new(ProblemKind::HttpsRequired, "the request came without encryption")
             .with_way_out("begin the address with https:// instead of http://")

@@ -8,19 +8,21 @@ use tokio::sync::oneshot;
 
 use crate::ids::{SessionId, WorkerId};
 use crate::policy::access::Tenant;
+use crate::policy::admission::Room;
 use crate::policy::scheduling::Lane;
 use crate::protocol::record::Checkpoint;
 use crate::protocol::status::{NodeStatus, SessionStatus};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
-use crate::runtime::storage::{NodeAddress, StorageFault, TakenUp};
+use crate::runtime::moment::Moment;
+use crate::runtime::storage::{Contact, NodeAddress, StorageFault, TakenUp};
 use crate::session::messages::{OpenRefused, Restored, RunQuantum, RunSetUp, SessionHandle};
 use crate::solver::engine::Engine;
 use crate::stream::frame_channel::FrameSender;
 
 /// Node → SessionDirectory: start a session.
 #[derive(Message)]
-#[rtype(result = "Result<SessionId, OpenRefused>")]
+#[rtype(result = "Result<SessionId, NotOpened>")]
 pub struct OpenSession {
     /// Whose session it is.
     pub tenant: Tenant,
@@ -35,6 +37,18 @@ pub struct OpenSession {
     /// The system as the engine has it, where it is to be kept.
     pub checkpoint: Option<Box<Checkpoint>>,
 }
+
+/// Why a session was not started.
+pub struct NotOpened {
+    pub refused: OpenRefused,
+    /// Given back, so that another node may start it; none if the directory has stopped.
+    pub open: Option<Box<OpenSession>>,
+}
+
+/// Node → SessionDirectory: what it could give to newcomers.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "Room")]
+pub struct GetRoom;
 
 /// Node → SessionDirectory: how to reach a session, if there is one of this id.
 #[derive(Debug, Clone, Copy, Message)]
@@ -178,6 +192,18 @@ pub struct LetGo;
 #[rtype(result = "usize")]
 pub struct CloseStore;
 
+/// Node → SessionStore: read the leases of the others, unless that was done after this moment.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct RefreshPeers {
+    pub since: Moment,
+}
+
+/// Node → SessionStore: nobody listens at the port of this node, so its sessions need not wait until its lease ends.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct RevokeLease(pub Contact);
+
 /// Node → SessionStore: the sessions of which something is kept.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageFault>")]
@@ -188,10 +214,10 @@ pub struct ListKept;
 #[rtype(result = "Result<Vec<SessionId>, StorageFault>")]
 pub struct ListOrphans(pub usize);
 
-/// Node → SessionStore: what is kept of a session cannot be read here.
+/// Node → SessionStore: a session that was taken up cannot go on here, and others may try.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct ReleaseUnreadable(pub SessionId);
+pub struct Release(pub SessionId);
 
 /// SessionStore → SessionDirectory: another node has taken up a session that was in the store alone.
 #[derive(Debug, Clone, Copy, Message)]

@@ -8,32 +8,33 @@
 mod drift_detector;
 mod failover_supervisor;
 pub mod messages;
+mod questions;
 pub mod recorder;
+mod relay;
 mod session_directory;
 mod session_store;
 mod solver_worker;
 mod verifier;
 mod work_queue;
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context, MailboxError};
-use futures_util::future::{Either, LocalBoxFuture, join_all, select};
+use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context};
+use futures_util::future::{LocalBoxFuture, OptionFuture, join};
 use tokio::sync::Semaphore;
-use tokio::task::JoinError;
 
-use crate::ids::{FrameSequence, NodeId, SessionId, SystemVersion, WorkerId};
+use crate::ids::{NodeId, SessionId, WorkerId};
 use crate::node::drift_detector::DriftDetector;
 use crate::node::failover_supervisor::FailoverSupervisor;
 use crate::node::messages::{
-    CloseStore, DeleteSession, Deletion, Drain, FetchFailed, FindSession, Found, GetNodeStatus,
-    GetParkedStatus, LeaveParked, ListKept, ListSessions, NotFetched, OpenSession,
-    ReleaseUnreadable, SettleStore, TakeUp,
+    CloseStore, Drain, FetchFailed, FindSession, Found, GetNodeStatus, GetParkedStatus,
+    LeaveParked, ListKept, NotFetched, OpenSession, Release, SettleStore, TakeUp,
 };
 use crate::node::recorder::{Totals, recorder};
+pub use crate::node::relay::Listing;
+use crate::node::relay::Relay;
 use crate::node::session_directory::SessionDirectory;
 pub use crate::node::session_store::Swarm;
 use crate::node::session_store::{SessionStore, StoreHealth};
@@ -43,10 +44,9 @@ use crate::node::work_queue::WorkQueue;
 use crate::policy::access::{Caller, Right, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::durability::{AtWork, Durability};
-use crate::policy::residuals::ResidualHistory;
 use crate::policy::scheduling::{Lane, QueueLength};
 use crate::protocol::record::Checkpoint;
-use crate::protocol::status::{NodeStatus, SessionStatus, StoreStatus};
+use crate::protocol::status::{NodeStatus, StoreStatus};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 use crate::runtime::clock::Clock;
@@ -54,28 +54,22 @@ use crate::runtime::config::NodeConfig;
 use crate::runtime::entropy::Entropy;
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
-use crate::runtime::mistake::Mistake;
+use crate::runtime::links::Links;
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Recorder;
 use crate::runtime::recording::Recording;
 use crate::runtime::stopwatch::WorkCost;
-use crate::runtime::storage::{NodeAddress, Storage, StorageFault, TakenUp};
+use crate::runtime::storage::{Storage, StorageFault, TakenUp};
 use crate::session::actor::{Session, SessionLinks, StoreLink};
 use crate::session::inline_runs::InlineRuns;
-use crate::session::messages::{
-    ApplyCosts, AskEntries, AskMatrix, Challenge, CostVerdicts, CostsUnavailable, ForgetKept,
-    GetResiduals, GetSessionStatus, OpenRefused, QuestionUnavailable, ReadSolution, Reading,
-    SessionHandle, SessionSeed, SolutionState, SolutionUnavailable, Subscribe, Verification,
-    Verify,
-};
+use crate::session::messages::{ForgetKept, OpenRefused, SessionHandle, SessionSeed};
 use crate::session::opening::PreparedSession;
-use crate::session::question::{EntriesQuestion, EntriesState, MatrixState};
 use crate::session::restoring::{self, Ready};
 use crate::session::session_index::SessionIndex;
-use crate::session::solve::SourcedDelta;
 use crate::solver::engine::Engine;
-use crate::solver::picture::{self, Picture};
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
+use crate::swarm::message::Subscription;
+pub use crate::swarm::node_error::NodeError;
 
 /// Where actors run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,72 +125,19 @@ pub struct Opened {
     pub frames: Option<FrameReceiver>,
 }
 
-/// Why a node did not do what it was asked.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum NodeError {
-    #[error(transparent)]
-    Refused(#[from] OpenRefused),
-    #[error("there is no session {0}")]
-    UnknownSession(SessionId),
-    #[error("the caller may not `{0}`")]
-    Forbidden(Right),
-    #[error(transparent)]
-    SolutionUnavailable(#[from] SolutionUnavailable),
-    #[error("the store cannot be read: {0}")]
-    Store(#[from] StorageFault),
-    #[error("what is kept of session {session} cannot be gone on with: {fault}")]
-    NotRestored { session: SessionId, fault: String },
-    #[error("session {session} has ended, but the store still has it: {fault}")]
-    NotForgotten { session: SessionId, fault: StorageFault },
-    #[error("session {session} is at the node {owner}")]
-    Elsewhere { session: SessionId, owner: NodeAddress },
-    #[error("the node has stopped")]
-    Stopped,
-}
-
-impl From<MailboxError> for NodeError {
-    fn from(_: MailboxError) -> Self {
-        Self::Stopped
-    }
-}
-
-impl From<NodeError> for CostsUnavailable {
-    fn from(error: NodeError) -> Self {
-        match error {
-            NodeError::Refused(refused) => Self::Refused(refused),
-            NodeError::UnknownSession(session) => Self::UnknownSession(session),
-            NodeError::Forbidden(right) => Self::Forbidden(right),
-            NodeError::NotRestored { session, .. } => Self::Unreadable(session),
-            NodeError::Elsewhere { session, owner } => Self::Elsewhere(session, owner),
-            NodeError::Store(_) | NodeError::NotForgotten { .. } => Self::StoreSilent,
-            NodeError::SolutionUnavailable(_) | NodeError::Stopped => Self::Stopped,
-        }
-    }
-}
-
-/// How `x` of a session may be drawn.
-#[derive(Debug, Clone, PartialEq)]
-pub struct SessionPicture {
-    pub system_version: SystemVersion,
-    pub unknowns: usize,
-    /// None where the structure of the matrix is not worth one.
-    pub picture: Option<Picture>,
-}
-
 /// Between two looks at something that is waited for: the lease of a node that has run out, or the last records.
 const BETWEEN_LOOKS: Duration = Duration::from_millis(20);
 
 /// How long somebody waits until a session may be taken up from a node that is gone: longer than any lease.
 const TAKEOVER_PATIENCE: Duration = Duration::from_secs(12);
 
-/// How long a session may keep others waiting that want a picture.
-const MATRIX_PATIENCE: Duration = Duration::from_secs(5);
-
 /// A running node, as one caller may use it; cheap to clone. Whoever starts it may do everything.
 #[derive(Debug, Clone)]
 pub struct Node {
     parts: Arc<Parts>,
     caller: Arc<Caller>,
+    /// How often the request was relayed for which the node is used.
+    hops: u8,
     /// What it has done, where that is counted.
     totals: Option<Arc<Totals>>,
 }
@@ -207,6 +148,8 @@ struct Parts {
     index: SessionIndex,
     verifier: Addr<Verifier>,
     store: Option<Store>,
+    /// Where other nodes share the store.
+    relay: Option<Arc<Relay>>,
     environment: Environment,
     duration_max: Duration,
     /// Places for streams that are followed.
@@ -334,7 +277,12 @@ impl Node {
             let start_session = Box::new(start_session);
             SessionDirectory::new(environment, &config, start_session, forget_kept, let_go, listed)
         });
+        let relay = store
+            .clone()
+            .zip(lease)
+            .and_then(|(store, lease)| Relay::start(&config, &own, placement, store, lease));
         let parts = Parts {
+            relay: relay.map(Arc::new),
             directory,
             index,
             verifier,
@@ -345,7 +293,8 @@ impl Node {
             streams_max,
             pictures: Semaphore::new(1),
         };
-        let node = Self { parts: Arc::new(parts), caller: Caller::anybody(), totals: None };
+        let node =
+            Self { parts: Arc::new(parts), caller: Caller::anybody(), hops: 0, totals: None };
         node.supervise_failover(lease);
         node
     }
@@ -372,15 +321,16 @@ impl Node {
     /// Starts a node on the real clock, with chance from the operating system and a recorder that
     /// counts and logs. To be called inside a running actix system.
     pub fn launch(config: &NodeConfig, node: NodeId) -> Self {
-        Self::launch_with(config, node, None, None)
+        Self::launch_with(config, node, None, None, None)
     }
 
-    /// The same, with a storage if its live sessions are to outlast it, and a recording if what it does is to
-    /// be written down.
+    /// The same, with a storage if its live sessions are to outlast it, links if other nodes share that, and a
+    /// recording if what it does is to be written down.
     pub fn launch_with(
         config: &NodeConfig,
         node: NodeId,
         storage: Option<Box<dyn Storage>>,
+        links: Option<Arc<dyn Links>>,
         recording: Option<Recording>,
     ) -> Self {
         let clock = Clock::system();
@@ -392,6 +342,7 @@ impl Node {
             recorder: Recorder::new(node, clock.clone(), sink),
             clock,
             work_cost: WorkCost::Measured,
+            links,
             mishaps: None,
         };
         let started = Self::start(config, environment, Placement::Threads, storage);
@@ -418,8 +369,18 @@ impl Node {
     /// Starts a session; the caller holds the first listener if it asked to listen.
     ///
     /// # Errors
-    /// [`NodeError::Refused`] when the node is full or draining.
+    /// [`NodeError::Refused`] when the node drains, or no node has room.
     pub async fn open(&self, new: NewSession) -> Result<Opened, NodeError> {
+        let include_solution = new.stream.include_solution;
+        let Opened { session, frames } = self.admit(new).await?;
+        let subscription = Subscription { session, include_solution, from: None };
+        Ok(Opened {
+            session,
+            frames: frames.map(|frames| self.with_resumption(frames, subscription)),
+        })
+    }
+
+    async fn admit(&self, new: NewSession) -> Result<Opened, NodeError> {
         self.require(Right::Solve)?;
         let NewSession { engine, stream, warnings, listener } = new;
         let channel = listener.map(|socket| self.channel(&socket)).transpose()?;
@@ -428,7 +389,7 @@ impl Node {
             true => {
                 // A copy of all of it, beside whatever else this thread serves.
                 let mut engine = engine;
-                let copied = self.aside(move || {
+                let copied = self.parts.environment.aside(move || {
                     let checkpoint = Box::new(Checkpoint::of(&mut engine));
                     (engine, checkpoint)
                 });
@@ -441,10 +402,18 @@ impl Node {
         let tenant = self.caller.tenant.clone();
         let open = OpenSession { tenant, engine, stream, warnings, listener, restored, checkpoint };
         let is_kept = open.checkpoint.is_some();
-        let session = self.parts.directory.send(open).await??;
+        let session = match self.parts.directory.send(open).await? {
+            Ok(session) => session,
+            Err(refused) => {
+                return Ok(Opened {
+                    session: Box::pin(self.open_elsewhere(refused)).await?,
+                    frames,
+                });
+            }
+        };
         if let Some(store) = self.parts.store.as_ref().filter(|store| is_kept && store.is_sync()) {
             // It has sent its opening state when it answers. What becomes of it then is for others to say.
-            let _ = self.status(session).await;
+            let _ = self.status_here(session).await;
             let _ = store.address.send(SettleStore(session)).await;
         }
         Ok(Opened { session, frames })
@@ -489,7 +458,7 @@ impl Node {
         let event = Event::RestoreFailed { session, fault: fault.to_owned() };
         self.parts.environment.recorder.record(event);
         store.unreadable.fetch_add(1, Ordering::Relaxed);
-        store.address.do_send(ReleaseUnreadable(session));
+        store.address.do_send(Release(session));
     }
 
     /// Opens a session again with what is kept of it; tells whether what was written last was not whole.
@@ -513,7 +482,7 @@ impl Node {
             }
         };
         let (now, is_cut_short) = (self.parts.environment.clock.wall(), kept.is_cut_short);
-        let ready = self.aside(move || restoring::restore(session, &kept, now));
+        let ready = self.parts.environment.aside(move || restoring::restore(session, &kept, now));
         let ready = ready
             .await
             .map_err(|fault| unreadable(format!("its restoration panicked: {fault}")))?
@@ -533,21 +502,15 @@ impl Node {
             checkpoint: Some(checkpoint),
         };
         let opened = self.parts.directory.send(open).await.map_err(unreadable)?;
-        opened.map_err(NotFetched::Refused)?;
+        if let Err(not_opened) = opened {
+            let refused = NotFetched::Refused(not_opened.refused);
+            return Err(self
+                .hand_on(session, not_opened)
+                .await
+                .map_or(refused, NotFetched::Elsewhere));
+        }
         store.restored.fetch_add(1, Ordering::Relaxed);
         Ok(is_cut_short)
-    }
-
-    /// Does work on a thread that serves nobody. A simulated world has one thread, and there it is done in
-    /// place: when another one is done is chance.
-    async fn aside<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, JoinError> {
-        match self.parts.environment.work_cost {
-            WorkCost::Measured => actix_rt::task::spawn_blocking(work).await,
-            WorkCost::Charged { .. } => Ok(work()),
-        }
     }
 
     /// Has a session that is in the store alone come back, whether or not who wanted it still waits.
@@ -576,256 +539,6 @@ impl Node {
         Ok((sender, receiver.in_place(place)))
     }
 
-    /// One more listener for a session, over `socket`: the facts so far or, where it has had frames before
-    /// `from`, those that it has missed; then what follows.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownSession`].
-    pub async fn subscribe(
-        &self,
-        session: SessionId,
-        include_solution: bool,
-        from: Option<FrameSequence>,
-        socket: &ClientSocket,
-    ) -> Result<FrameReceiver, NodeError> {
-        let handle = self.find(Right::Read, session).await?;
-        let (listener, frames) = self.channel(socket)?;
-        handle.subscribe.send(Subscribe { listener, include_solution, from }).await?;
-        Ok(frames)
-    }
-
-    /// One that is in the store alone is told as it was when it left, and stays there.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownSession`].
-    pub async fn status(&self, session: SessionId) -> Result<SessionStatus, NodeError> {
-        self.require(Right::Read)?;
-        if let Some(status) = self.parts.directory.send(GetParkedStatus(session)).await? {
-            self.look_at(session, &status.tenant)?;
-            return Ok(*status);
-        }
-        let handle = self.find(Right::Read, session).await?;
-        let status = handle.status.send(GetSessionStatus).await?;
-        let residual_trend = handle.residuals.send(GetResiduals(session)).await?.trend();
-        let (residual_trend, outdated_ms) = (residual_trend.map(Into::into), self.outdated_ms());
-        Ok(SessionStatus { residual_trend, outdated_ms, ..status })
-    }
-
-    /// The norms of the states that a session has announced last, oldest first, at most 1,000.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownSession`].
-    pub async fn residuals(&self, session: SessionId) -> Result<ResidualHistory, NodeError> {
-        let handle = self.find(Right::Read, session).await?;
-        Ok(handle.residuals.send(GetResiduals(session)).await?)
-    }
-
-    /// All sessions, oldest first, then those that are in the store alone; at most `limit`.
-    pub async fn list(&self, limit: usize) -> Result<Vec<SessionStatus>, NodeError> {
-        self.require(Right::Read)?;
-        let (handles, parked) = self.parts.directory.send(ListSessions).await?;
-        let handles = handles.iter().filter(|it| self.caller.sees(it.session, &it.tenant));
-        let parked = parked.into_iter().filter(|it| self.caller.sees(it.session_id, &it.tenant));
-        let asked = handles.take(limit).map(|handle| handle.status.send(GetSessionStatus));
-        // A session that stopped while it was asked is no longer one.
-        let mut statuses: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        statuses.extend(parked.take(limit.saturating_sub(statuses.len())));
-        Ok(statuses)
-    }
-
-    /// The present `x` of a session, with the residual measured for it.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownSession`], [`NodeError::SolutionUnavailable`].
-    pub async fn solution(&self, session: SessionId) -> Result<SolutionState, NodeError> {
-        let reading = self.read(session, None).await?;
-        Ok(reading.state.ok_or(SolutionUnavailable::NoState)?)
-    }
-
-    /// What a session has come to: now, or when it `solves` a version, see [`ReadSolution`].
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownSession`], and [`NodeError::SolutionUnavailable`] where too many wait for it.
-    pub async fn read(
-        &self,
-        session: SessionId,
-        solves: Option<SystemVersion>,
-    ) -> Result<Reading, NodeError> {
-        loop {
-            let handle = self.find(Right::Read, session).await?;
-            match handle.solution.send(ReadSolution { solves }).await? {
-                Err(SolutionUnavailable::Parked) => {}
-                read => {
-                    let Reading { status, state } = read?;
-                    let status = SessionStatus { outdated_ms: self.outdated_ms(), ..status };
-                    return Ok(Reading { status, state });
-                }
-            }
-        }
-    }
-
-    /// What a session has come to when it solves this version, or when the `patience` is over.
-    ///
-    /// # Errors
-    /// As [`read`](Self::read).
-    pub async fn read_solved(
-        &self,
-        session: SessionId,
-        version: SystemVersion,
-        patience: Duration,
-    ) -> Result<Reading, NodeError> {
-        {
-            let solved = pin!(self.read(session, Some(version)));
-            let over = pin!(self.parts.environment.clock.sleep(patience));
-            if let Either::Left((read, _)) = select(solved, over).await {
-                return read;
-            }
-        }
-        self.read(session, None).await
-    }
-
-    /// Works changes into a live session, in order, each as a whole or not at all; one verdict for each.
-    /// Resolves when all have been applied.
-    ///
-    /// # Errors
-    /// The session takes no changes, or not that many at a time; none was applied then.
-    pub async fn apply_costs(
-        &self,
-        session: SessionId,
-        updates: Vec<SourcedDelta>,
-    ) -> Result<CostVerdicts, CostsUnavailable> {
-        let handle = self.find(Right::Change, session).await?;
-        ApplyCosts::send(updates, &handle.costs).await
-    }
-
-    /// Some entries of the solution of a live session, each as close as is asked or as the session's x,
-    /// proof and factor allow.
-    ///
-    /// # Errors
-    /// The session is not live, or has no such entries.
-    pub async fn ask_entries(
-        &self,
-        session: SessionId,
-        question: EntriesQuestion,
-    ) -> Result<EntriesState, QuestionUnavailable> {
-        loop {
-            let handle = self.find(Right::Read, session).await.map_err(CostsUnavailable::from)?;
-            let asked = handle.entries.send(AskEntries(question.clone())).await;
-            match asked.map_err(|_| CostsUnavailable::Stopped)? {
-                Err(QuestionUnavailable::Session(CostsUnavailable::Parked)) => {}
-                answered => return answered,
-            }
-        }
-    }
-
-    /// Checks the present state of a live session by rows of it.
-    ///
-    /// # Errors
-    /// The session is not live, or has no such rows.
-    pub async fn verify(
-        &self,
-        session: SessionId,
-        asked: Challenge,
-    ) -> Result<Verification, QuestionUnavailable> {
-        loop {
-            let handle = self.find(Right::Read, session).await.map_err(CostsUnavailable::from)?;
-            let (probes, unknowns) = (handle.probes.clone(), handle.unknowns);
-            let verify = Verify { probes, unknowns, asked: asked.clone() };
-            let answered = self.parts.verifier.send(verify).await;
-            match answered.map_err(|_| CostsUnavailable::Stopped)? {
-                Err(QuestionUnavailable::Session(CostsUnavailable::Parked)) => {}
-                answered => return answered,
-            }
-        }
-    }
-
-    /// How `x` of a session may be drawn, by the matrix as it is now. One is made at a time, so that at most one copy of
-    /// a matrix is held for it.
-    ///
-    /// # Errors
-    /// There is no such session, it has kept no matrix, or it is in a long set-up.
-    pub async fn picture(&self, session: SessionId) -> Result<SessionPicture, QuestionUnavailable> {
-        let status = self.status(session).await.map_err(CostsUnavailable::from)?;
-        let SessionStatus { system_version, unknowns, nonzeros, .. } = status;
-        if nonzeros > picture::ENTRIES_MAX {
-            return Ok(SessionPicture { system_version, unknowns, picture: None });
-        }
-        let _place = self.parts.pictures.acquire().await.map_err(|_| CostsUnavailable::Stopped)?;
-        let MatrixState { system_version, matrix } = {
-            let asked = pin!(self.ask_matrix(session));
-            let over = pin!(self.parts.environment.clock.sleep(MATRIX_PATIENCE));
-            match select(asked, over).await {
-                Either::Left((state, _)) => state?,
-                Either::Right(_) => return Err(QuestionUnavailable::InSetUp),
-            }
-        };
-        let picture = self.aside(move || Picture::of(&matrix)).await;
-        let picture = picture.map_err(|_| CostsUnavailable::Stopped)?;
-        Ok(SessionPicture { system_version, unknowns, picture })
-    }
-
-    async fn ask_matrix(&self, session: SessionId) -> Result<MatrixState, QuestionUnavailable> {
-        loop {
-            let handle = self.find(Right::Read, session).await.map_err(CostsUnavailable::from)?;
-            match handle.matrix.send(AskMatrix).await.map_err(|_| CostsUnavailable::Stopped)? {
-                Err(QuestionUnavailable::Session(CostsUnavailable::Parked)) => {}
-                answered => return answered,
-            }
-        }
-    }
-
-    /// Stops a session if it runs, and forgets it.
-    ///
-    /// # Errors
-    /// [`NodeError::UnknownSession`], or [`NodeError::NotForgotten`] until the store has forgotten it too.
-    pub async fn delete(&self, session: SessionId) -> Result<(), NodeError> {
-        self.require(Right::Solve)?;
-        if !self.caller.sees_all() {
-            self.find(Right::Solve, session).await?;
-        }
-        loop {
-            match self.parts.directory.send(DeleteSession(session)).await? {
-                Deletion::Done => {
-                    if let Some(store) = self.parts.store.as_ref().filter(|store| store.settles())
-                        && !self.parts.environment.makes(Mistake::LeavesRecords)
-                    {
-                        // The session may take a while until it says so itself.
-                        store.address.do_send(ForgetKept(session));
-                    }
-                    // Another node may have taken it up meanwhile, and is to be asked.
-                    if self.settle_deletion(session).await? {
-                        return Ok(());
-                    }
-                }
-                // Another node may have it, or have had it.
-                Deletion::Nowhere
-                    if self.parts.store.as_ref().is_some_and(|store| store.is_shared) =>
-                {
-                    self.settle_deletion(session).await?;
-                    self.find(Right::Solve, session).await?;
-                }
-                Deletion::Nowhere => {
-                    self.settle_deletion(session).await?;
-                    return Err(NodeError::UnknownSession(session));
-                }
-                // Whatever came of it.
-                Deletion::OnItsWay(arrival) => drop(arrival.await),
-            }
-        }
-    }
-
-    /// Waits until the store has forgotten what has ended. False where another node has the session.
-    async fn settle_deletion(&self, session: SessionId) -> Result<bool, NodeError> {
-        let Some(store) = self.parts.store.as_ref().filter(|store| store.settles()) else {
-            return Ok(true);
-        };
-        match store.address.send(SettleStore(session)).await? {
-            Ok(()) => Ok(true),
-            Err(StorageFault::Replaced) => Ok(false),
-            Err(fault) => Err(NodeError::NotForgotten { session, fault }),
-        }
-    }
-
     /// What the node holds.
     ///
     /// # Errors
@@ -847,12 +560,16 @@ impl Node {
     /// frame or the drain limit has passed, and what is to be kept is kept. Tells of how many sessions something could
     /// not be.
     pub async fn drain(&self) -> usize {
+        let relay = self.parts.relay.as_deref();
+        // The relay comes first, so that no other node is told that a session has ended.
+        let sessions = async { self.parts.directory.send(Drain).await };
         // A node that has stopped has nothing left to drain.
-        let _ = self.parts.directory.send(Drain).await;
+        let _ = join(OptionFuture::from(relay.map(Relay::drain)), sessions).await;
         let not_kept = match &self.parts.store {
             Some(store) => store.address.send(CloseStore).await.unwrap_or(0),
             None => 0,
         };
+        OptionFuture::from(relay.map(Relay::leave)).await;
         // What nobody has written down by the end of the process is lost.
         while !self.parts.environment.recorder.is_read() {
             self.parts.environment.clock.sleep(BETWEEN_LOOKS).await;
@@ -883,7 +600,7 @@ impl Node {
                 others.iter().find(|other| !other.address.socket.ip().is_loopback())
         {
             warnings.push(format!(
-                "clients of {} cannot be sent to this server, which says that it is at {}: name an address that \
+                "the server at {} cannot reach this one, which says that it is at {}: name an address that \
                  others reach with --advertise",
                 other.address.socket, own.address.socket
             ));
@@ -979,6 +696,8 @@ fn session_factory(
         let order = seed.engine.system().order();
         seed.stream.x_partial_max = seed.stream.x_partial_max.for_order(order);
         let tenant = seed.tenant.clone();
+        let is_attached =
+            seed.restored.as_ref().map_or(seed.listener.is_some(), |it| it.is_attached);
         let SessionThread { place, inline, detector } = &threads[opened.get() % threads.len()];
         opened.set(opened.get().wrapping_add(1));
         let (session, has_left) = (seed.session, Arc::<AtomicBool>::default());
@@ -1014,6 +733,7 @@ fn session_factory(
             residuals: detector.clone().recipient(),
             forget_residuals: detector.clone().recipient(),
             unknowns: order,
+            is_attached,
             park: address.clone().recipient(),
             stop: address.recipient(),
             has_left,

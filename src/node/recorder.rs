@@ -87,6 +87,8 @@ impl Totals {
             | Event::RestoreFailed { .. }
             | Event::SessionParked { .. }
             | Event::SessionRemoved { .. }
+            | Event::Relayed { .. }
+            | Event::LinkRefused { .. }
             | Event::PeerFound { .. }
             | Event::PeerLost { .. }
             | Event::DrainStarted { .. } => {}
@@ -195,6 +197,7 @@ impl Reader {
             | Event::SetUpFailed { .. }
             | Event::RestoreFailed { .. }
             | Event::NoLongerKept { .. } => tracing::error!(%node, "{event}"),
+            Event::LinkRefused { .. } => tracing::warn!(%node, "{event}"),
             Event::SessionOpened { .. }
             | Event::SessionRestored { .. }
             | Event::SessionEnded { .. }
@@ -206,6 +209,7 @@ impl Reader {
             Event::DriftFound { .. } | Event::Corrected { .. } => tracing::info!(%node, "{event}"),
             Event::QuantumDone { .. }
             | Event::QuantumStarted { .. }
+            | Event::Relayed { .. }
             | Event::CostsAccepted { .. } => {
                 tracing::trace!(%node, "{event}");
             }

@@ -19,9 +19,9 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::ids::SessionId;
 use crate::node::messages::{
-    DeleteSession, Deletion, Drain, FindSession, Found, GetNodeStatus, LetGo, ListSessions,
+    DeleteSession, Deletion, Drain, FindSession, Found, GetNodeStatus, GetRoom, LetGo, ListSessions,
 };
-use crate::policy::admission::{self, Capacity, Growth, Load};
+use crate::policy::admission::{self, Capacity, Growth, Load, Room};
 use crate::protocol::frame::EndReason;
 use crate::protocol::status::NodeStatus;
 use crate::runtime::config::NodeConfig;
@@ -402,6 +402,18 @@ impl Handler<GetNodeStatus> for SessionDirectory {
             refused_sessions_total: self.refusals,
             store: None,
             totals: None,
+        })
+    }
+}
+
+impl Handler<GetRoom> for SessionDirectory {
+    type Result = MessageResult<GetRoom>;
+
+    fn handle(&mut self, _: GetRoom, _: &mut Self::Context) -> Self::Result {
+        let staying = self.running.saturating_sub(self.load().idle_sessions);
+        MessageResult(Room {
+            sessions: self.capacity.running_sessions_max.saturating_sub(staying) as u64,
+            bytes: self.capacity.memory_bytes_max.saturating_sub(self.lasting_bytes()),
         })
     }
 }

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient};
 
-use crate::ids::SessionId;
+use crate::ids::{PublicKey, SessionId};
 use crate::node::messages::{
-    CloseStore, LetGo, ListKept, ListOrphans, ReleaseUnreadable, SessionReplaced, SettleStore,
-    TakeUp,
+    CloseStore, LetGo, ListKept, ListOrphans, RefreshPeers, Release, RevokeLease, SessionReplaced,
+    SettleStore, TakeUp,
 };
 use crate::policy::durability::{self, AtWork, Durability};
 use crate::policy::ownership::Tenure;
@@ -25,13 +25,15 @@ use crate::runtime::event::Event;
 use crate::runtime::mistake::Mistake;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{
-    Peer, Renewal, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
+    Contact, NodeAddress, Peer, Renewal, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
 };
 use crate::session::messages::{ForgetKept, Keep, KeepDone, Kept};
 use crate::session::timer::run_later;
 
 /// More than can have anything on its way.
 const FORGOTTEN_MAX: usize = 1_000;
+/// More than a swarm has nodes.
+const REVOKED_MAX: usize = 1_000;
 
 /// How the keeping goes, and who shares the storage. Written by the store, read by anyone.
 #[derive(Debug, Default)]
@@ -59,6 +61,16 @@ impl StoreHealth {
         self.lock().clone()
     }
 
+    /// Where clients reach this node.
+    pub fn own_address(&self) -> Option<NodeAddress> {
+        self.lock().as_ref().map(|swarm| swarm.own.address)
+    }
+
+    /// The other node that `is_meant` picks, if it has a lease and links. O(nodes).
+    pub fn find_peer(&self, is_meant: impl Fn(&Peer) -> bool) -> Option<Contact> {
+        self.lock().as_ref()?.others.iter().find(|peer| is_meant(peer))?.contact()
+    }
+
     /// For how long others may have gone on with this node's sessions, by its own clock; see [`Tenure`].
     pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
         self.lock().as_ref()?.tenure.outdated_for(now)
@@ -79,6 +91,10 @@ pub struct SessionStore {
     health: Arc<StoreHealth>,
     /// Where others share the storage.
     tenure: Option<Tenure>,
+    /// When the last try to renew the lease began; if it failed, when it ended.
+    renewal_tried: Moment,
+    /// Nodes whose leases this one has ended lately. One that has a lease again lives behind a port that refuses.
+    revoked: VecDeque<PublicKey>,
     /// What the storage has of the sessions is to be looked at before anything is called kept again.
     is_review_due: bool,
     /// Sessions that were here when the lease ran out: nothing of them is called kept while this node has to be silent.
@@ -120,6 +136,8 @@ impl SessionStore {
             replaced,
             health: Arc::clone(&health),
             tenure: None,
+            renewal_tried: Moment::default(),
+            revoked: VecDeque::new(),
             is_review_due: false,
             doubtful: BTreeSet::new(),
             is_silence_watched: false,
@@ -336,10 +354,16 @@ impl SessionStore {
     }
 
     fn renew_lease(&mut self, lease: Duration, ctx: &mut Context<Self>) {
+        // Others would leave its sessions to a node that has let go of them.
+        if self.is_closed {
+            return;
+        }
         let sent = self.now();
         self.at_work.begin(sent);
         let renewal = self.storage.renew_lease();
         self.at_work.end();
+        self.renewal_tried =
+            Moment::default().after(if renewal.is_ok() { sent } else { self.now() });
         if let Ok(Renewal { own, others, is_anew }) = renewal {
             let has_others = !others.is_empty();
             let begun = || Tenure::begin(lease, sent, has_others);
@@ -475,6 +499,33 @@ impl Handler<CloseStore> for SessionStore {
     }
 }
 
+impl Handler<RefreshPeers> for SessionStore {
+    type Result = ();
+
+    fn handle(&mut self, refresh: RefreshPeers, ctx: &mut Self::Context) {
+        if let Some(lease) = self.storage.lease().filter(|_| self.renewal_tried <= refresh.since) {
+            self.renew_lease(lease, ctx);
+        }
+    }
+}
+
+impl Handler<RevokeLease> for SessionStore {
+    type Result = ();
+
+    fn handle(
+        &mut self,
+        RevokeLease(Contact { address, key }): RevokeLease,
+        _: &mut Self::Context,
+    ) {
+        if !self.revoked.contains(&key) {
+            self.revoked.push_front(key);
+            self.revoked.truncate(REVOKED_MAX);
+            // Where that fails, the lease runs out by itself.
+            let _ = self.storage.revoke_lease(address.socket, key);
+        }
+    }
+}
+
 impl Handler<ListKept> for SessionStore {
     type Result = Result<Vec<SessionId>, StorageFault>;
 
@@ -494,12 +545,13 @@ impl Handler<ListOrphans> for SessionStore {
     }
 }
 
-impl Handler<ReleaseUnreadable> for SessionStore {
+impl Handler<Release> for SessionStore {
     type Result = ();
 
-    fn handle(&mut self, unreadable: ReleaseUnreadable, _: &mut Self::Context) {
+    fn handle(&mut self, release: Release, _: &mut Self::Context) {
         // Where that fails, others take it up when this node is gone.
-        let _ = self.storage.release(unreadable.0);
+        let _ = self.storage.release(release.0);
+        self.owned.remove(&release.0);
     }
 }
 

@@ -3,12 +3,12 @@
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::ids::SessionId;
 
 /// Whose sessions they are. For one tenant the sessions of others do not exist.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Tenant(Arc<str>);
 
 impl Tenant {
@@ -26,12 +26,6 @@ impl Tenant {
     }
 }
 
-impl Serialize for Tenant {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
-    }
-}
-
 impl Default for Tenant {
     /// That of servers without access settings, and of keys that name none.
     fn default() -> Self {
@@ -41,7 +35,7 @@ impl Default for Tenant {
 }
 
 /// Something that a caller may be allowed to do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Right {
     /// Follow sessions, read them, ask them, have them verified.
     Read,
@@ -85,7 +79,7 @@ impl fmt::Display for Right {
 }
 
 /// A set of rights.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights(u8);
 
 impl Rights {
@@ -114,7 +108,7 @@ impl FromIterator<Right> for Rights {
 }
 
 /// Somebody who asks, as far as that decides what he gets.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
     /// Requests are counted by it, within a tenant.
     pub name: Arc<str>,

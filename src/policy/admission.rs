@@ -1,6 +1,8 @@
 //! Decides whether a node takes one more session, and who makes room for it: sessions that have ended, then
 //! those that rest and are kept elsewhere.
 
+use serde::{Deserialize, Serialize};
+
 /// What a node holds, as far as admission cares.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
@@ -44,7 +46,7 @@ pub enum Admission {
 }
 
 /// The limit that a newcomer would break.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Overload {
     #[error("{limit} sessions are running, which is the limit")]
     Sessions { limit: usize },
@@ -52,6 +54,27 @@ pub enum Overload {
     Streams { limit: usize },
     #[error("the session needs {needed_bytes} bytes, {free_bytes} of {limit_bytes} bytes are free")]
     Memory { needed_bytes: u64, free_bytes: u64, limit_bytes: u64 },
+}
+
+/// What a node could give to newcomers, with all that would give way to them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Room {
+    pub sessions: u64,
+    pub bytes: u64,
+}
+
+impl Room {
+    pub fn takes(self, needed_bytes: u64) -> bool {
+        self.sessions > 0 && self.bytes >= needed_bytes
+    }
+
+    /// The greater, the better for a newcomer that has met this overload elsewhere.
+    pub fn rank(self, overload: Overload) -> (u64, u64) {
+        match overload {
+            Overload::Sessions { .. } | Overload::Streams { .. } => (self.sessions, self.bytes),
+            Overload::Memory { .. } => (self.bytes, self.sessions),
+        }
+    }
 }
 
 /// Judges a newcomer that will hold `needed_bytes`.

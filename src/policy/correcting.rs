@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::policy::residuals::DRIFT_MIN;
 use crate::solver::correction::{Correction, Remedies};
 
@@ -17,7 +19,7 @@ const BURST: f64 = 4.0;
 const REGAINED: Duration = Duration::from_secs(10);
 
 /// Which drift there is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DriftKind {
     /// The residual norm grows away from its baseline.
     Trend,
@@ -42,7 +44,7 @@ impl DriftKind {
 }
 
 /// Why a session was corrected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
     Drift(DriftKind),
     Stagnation,

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// States that are remembered.
@@ -21,7 +22,7 @@ const EWMA_WEIGHT: f64 = 0.1;
 pub const DRIFT_MIN: f64 = 0.1;
 
 /// A state as it was announced.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Observation {
     pub iteration: u64,
     /// `‖b − A x‖₂`, true.
@@ -29,23 +30,12 @@ pub struct Observation {
 }
 
 /// Where the norm goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ToSchema)]
-#[schema(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum Course {
     Falling,
     Flat,
     Rising,
-}
-
-impl Course {
-    /// The name on the wire.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Falling => "falling",
-            Self::Flat => "flat",
-            Self::Rising => "rising",
-        }
-    }
 }
 
 /// What the latest states have in common.
@@ -59,7 +49,7 @@ pub struct Trend {
 }
 
 /// The norms of the last [`HISTORY`] states.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ResidualHistory(VecDeque<Observation>);
 
 impl ResidualHistory {

@@ -6,6 +6,8 @@
 
 mod schedule;
 
+use serde::{Deserialize, Serialize};
+
 use crate::solver::probe::Probed;
 use crate::solver::solved;
 pub use schedule::{Allowance, INTERVAL, PACES, Schedule, is_worth_all};
@@ -21,7 +23,7 @@ pub const PROBES_MAX: usize = 100;
 pub const CONFIDENCE: f64 = 0.99;
 
 /// What is known of a state without looking at it.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Claim {
     /// n.
     pub order: usize,
@@ -37,7 +39,7 @@ pub struct Claim {
 }
 
 /// What a check of a state came to.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
     /// The state is said to be settled, and nothing that was seen speaks against it.
     pub verified: bool,
@@ -59,7 +61,7 @@ pub struct Verdict {
 }
 
 /// Rows that are not as they should be, by what is wrong with them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Faults {
     /// Their residual is beyond what their own scale allows, or what all rows together may come to.
     pub over_tolerance: usize,
@@ -72,7 +74,7 @@ pub struct Faults {
 }
 
 /// How far a look at some of the rows reaches: what it would have met, with which probability.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Reach {
     /// n, and the distinct rows looked at.
     order: usize,

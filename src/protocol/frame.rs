@@ -6,6 +6,7 @@ pub mod schema;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
@@ -117,7 +118,7 @@ impl FrameBody {
 }
 
 /// What a session that was kept goes on with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Restored {
     /// The version of the system, as it was counted before; from now on it is that of the frame. Versions
     /// between the two are no more.
@@ -127,7 +128,7 @@ pub struct Restored {
 }
 
 /// Whether what is accepted is kept.
-#[derive(Debug, Clone, PartialEq, Eq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DurabilityChanged {
     #[schema(rename = "kept")]
     pub is_kept: bool,
@@ -137,7 +138,7 @@ pub struct DurabilityChanged {
 }
 
 /// Frames that a listener asked for and does not get.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Gap {
     /// The first frame that it asked for.
     pub from_sequence: FrameSequence,
@@ -164,7 +165,7 @@ impl CostsAccepted {
 }
 
 /// The first frame: what was found out about the system, what was chosen, and why.
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SessionOpened {
     #[schema(value_type = Analysis)]
     pub analysis: Arc<Analysis>,
@@ -184,7 +185,7 @@ pub struct SessionOpened {
     pub warnings: Vec<Warning>,
 }
 
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Prepared {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
@@ -194,7 +195,7 @@ pub struct Prepared {
 }
 
 /// A state of the iteration. Its residual was measured for the `x` that it announces.
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct IterationUpdate {
     pub iteration: u64,
     /// The entries that differ most from what the listener was last sent.
@@ -223,11 +224,11 @@ pub struct IterationUpdate {
 }
 
 /// What an update says of the last check before it.
-#[derive(Debug, Clone, Copy, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LastCheck {
     /// It verified its state, and the state of this update meets its tolerance too.
     pub verified: bool,
-    #[schema(rename = "verification_score")]
+    #[serde(rename = "verification_score")]
     pub score: f64,
     /// The version and the iteration of the state that was looked at.
     pub checked_version: SystemVersion,
@@ -235,7 +236,7 @@ pub struct LastCheck {
 }
 
 /// What a state of a live session says of the work that led to it and of its error.
-#[derive(Debug, Clone, Copy, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LiveUpdate {
     /// Whether the state meets its tolerance at its `system_version`.
     pub converged: bool,
@@ -249,17 +250,17 @@ pub struct LiveUpdate {
 
 /// A version of the system at which a state meets its tolerance. It is the frame's `system_version` where
 /// the state has converged, and may be an earlier one while changes go on.
-#[derive(Debug, Clone, Copy, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SettledVersion {
-    #[schema(rename = "settled_version")]
+    #[serde(rename = "settled_version")]
     pub version: SystemVersion,
     /// At least `‖b − A x‖₂` of that version.
-    #[schema(rename = "settled_residual_norm")]
+    #[serde(rename = "settled_residual_norm")]
     pub residual_norm: f64,
 }
 
 /// Who worked since the last update.
-#[derive(Debug, Clone, Copy, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct EngineUpdate {
     pub name: EngineName,
     /// What the work was foreseen to take, and what it took.
@@ -270,7 +271,7 @@ pub struct EngineUpdate {
 }
 
 /// Updates that were accepted one after the other; the frame's `system_version` is that of the last.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CostsAccepted {
     pub updates: u64,
     /// Entries of `b` and of `A` that the updates named, and those of `A` that were not stored before.
@@ -282,7 +283,7 @@ pub struct CostsAccepted {
 }
 
 /// Chosen entries of `x`, indices ascending.
-#[derive(Debug, Clone, Default, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct XPartial {
     pub indices: Vec<u32>,
     pub values: Vec<f64>,
@@ -310,7 +311,7 @@ impl XPartial {
     }
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Performance {
     /// Mean time of an iteration since the last update.
     pub iteration_time_ms: f64,
@@ -320,7 +321,7 @@ pub struct Performance {
 }
 
 /// Another method goes on.
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MethodChanged {
     pub iteration: u64,
     pub from: MethodName,
@@ -333,7 +334,7 @@ pub struct MethodChanged {
 }
 
 /// What was done about a session that had gone astray, why, and what it came to.
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CorrectionMade {
     pub iteration: u64,
     #[schema(schema_with = cause_schema, rename = "kind")]
@@ -359,7 +360,7 @@ pub struct CorrectionMade {
 }
 
 /// Whether the state solves its system, and by which criteria.
-#[derive(Debug, Clone, Copy, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ConvergenceSignal {
     pub residual_threshold: f64,
     pub consecutive_iterations: u64,
@@ -389,7 +390,7 @@ pub struct Solution {
     pub x: Arc<Vec<f64>>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Heartbeat {
     pub iteration: u64,
     /// Time since the session opened.
@@ -397,7 +398,7 @@ pub struct Heartbeat {
 }
 
 /// Something went wrong inside the stream: an RFC 9457 problem as one member of a frame.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StreamError {
     pub kind: ProblemKind,
     /// What is wrong this time, in one sentence.
@@ -406,7 +407,7 @@ pub struct StreamError {
     pub way_out: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct End {
     pub reason: EndReason,
     /// For people: the reason in a sentence.
@@ -422,8 +423,8 @@ pub struct End {
 }
 
 /// Why a stream ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ToSchema)]
-#[schema(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum EndReason {
     Converged,
     MaxIterations,
@@ -446,6 +447,8 @@ pub enum EndReason {
     Parked,
     /// Another node goes on with it.
     Moved,
+    /// It was at another node, and no node has it any more. This frame has the number of the one before it.
+    Lost,
     /// A client asked with DELETE.
     Deleted,
     /// Nobody listened any more.
@@ -459,6 +462,35 @@ pub enum EndReason {
 }
 
 impl EndReason {
+    /// Ends that a limit or a client brings about, in a sentence.
+    pub fn sentence(self) -> String {
+        let text = match self {
+            Self::TimeBudget => "the time budget is spent",
+            Self::Expired => "the session reached its longest duration",
+            Self::Idle => "nobody has wanted anything of the session for too long",
+            Self::Parked => "the session was moved to the store, and goes on when it is wanted",
+            Self::Moved => "another node goes on with the session: come back by any of them",
+            Self::Lost => "the session has ended while it was out of reach, or with its node",
+            Self::Deleted => "the session was deleted",
+            Self::ListenerGone => "nobody listens any more",
+            Self::AccessEnded => "the listener may no longer follow the session",
+            Self::MemoryBudget => "the node has no memory left for what the solve needs",
+            Self::Draining => "the node is shutting down",
+            Self::InternalError => "a solver worker failed",
+            Self::Converged
+            | Self::MaxIterations
+            | Self::Breakdown
+            | Self::Indefinite
+            | Self::Diverged
+            | Self::Stagnated
+            | Self::Singular
+            | Self::PrecisionLimit
+            | Self::UnsuitedPreconditioner
+            | Self::Corrupted => "the solve ended",
+        };
+        text.to_owned()
+    }
+
     /// The reason on the wire.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -478,6 +510,7 @@ impl EndReason {
             Self::Idle => "idle",
             Self::Parked => "parked",
             Self::Moved => "moved",
+            Self::Lost => "lost",
             Self::Deleted => "deleted",
             Self::ListenerGone => "listener_gone",
             Self::AccessEnded => "access_ended",

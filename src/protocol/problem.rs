@@ -94,6 +94,12 @@ impl Problem {
         }
     }
 
+    /// The server of this address has the session, or may have it, and does not answer.
+    pub fn unreachable(detail: impl Into<String>, owner: &str) -> Self {
+        Self { kind: ProblemKind::OwnerUnreachable, ..Self::elsewhere(detail, owner) }
+            .with_retry_after(Duration::from_secs(1))
+    }
+
     /// The caller lacks this right.
     pub fn forbidden(right: Right) -> Self {
         let detail = format!("this key or token does not allow to `{right}`");

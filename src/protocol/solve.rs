@@ -181,14 +181,32 @@ impl Members {
                 });
                 reader.skip()?;
             }
+            "flow_nexus" if reader.null()? => {}
             "flow_nexus" => {
-                self.options.warnings.push(not_acted_on(reader));
-                reader.skip()?;
+                reader.object("an object", |reader, name| self.read_of_swarm(reader, name))?;
             }
             _ => {
                 self.options.warnings.push(unknown_member(reader, name, &MEMBERS));
                 reader.skip()?;
             }
+        }
+        Ok(())
+    }
+
+    /// Reads a member of `flow_nexus`.
+    fn read_of_swarm(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+        if name != "swarm_topology" {
+            self.options.warnings.push(not_acted_on(reader));
+            return reader.skip();
+        }
+        if !reader.null()?
+            && reader.string("a name such as \"mesh\"")?.is_some_and(|it| it != "mesh")
+        {
+            self.options.warnings.push(Warning {
+                pointer: reader.pointer().to_owned(),
+                detail: "taken as `mesh`: costs take one hop, to the node of their session"
+                    .to_owned(),
+            });
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! What a session and a node say about themselves when asked.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
@@ -11,18 +11,22 @@ use crate::protocol::timestamp::Timestamp;
 use crate::solver::options::{MethodName, PreconditionerName};
 
 /// `GET /api/v1/status/{id}`.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SessionStatus {
     pub session_id: SessionId,
     /// Whose session it is, where the server knows several tenants.
-    #[serde(skip_serializing_if = "Tenant::is_default")]
+    #[serde(default, skip_serializing_if = "Tenant::is_default")]
     #[schema(value_type = String, required = false)]
     pub tenant: Tenant,
+    /// The server that has it, where several share a store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub owner: Option<String>,
     pub state: SessionState,
     /// Why it ended, once it has.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<EndReason>, nullable = false)]
-    pub end_reason: Option<&'static str>,
+    #[schema(nullable = false)]
+    pub end_reason: Option<EndReason>,
     pub system_version: SystemVersion,
     /// Whether `x` solves the system as it is at this version.
     pub settled: bool,
@@ -48,10 +52,8 @@ pub struct SessionStatus {
     pub elapsed_ms: f64,
     pub unknowns: usize,
     pub nonzeros: usize,
-    #[schema(value_type = MethodName)]
-    pub method: &'static str,
-    #[schema(value_type = PreconditionerName)]
-    pub preconditioner: &'static str,
+    pub method: MethodName,
+    pub preconditioner: PreconditionerName,
     pub iteration: u64,
     /// True `‖b − A x‖₂` of the last announced state.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -96,11 +98,10 @@ impl From<&ResidualHistory> for ResidualCourse {
 }
 
 /// Where a residual norm went.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ResidualTrend {
     /// `falling`, `flat` or `rising`.
-    #[schema(value_type = Course)]
-    pub course: &'static str,
+    pub course: Course,
     /// The factor from one announced state to the next.
     pub factor: f64,
     /// States that it is read from.
@@ -110,11 +111,11 @@ pub struct ResidualTrend {
 impl From<Trend> for ResidualTrend {
     fn from(trend: Trend) -> Self {
         let Trend { course, factor, states } = trend;
-        Self { course: course.as_str(), factor, states }
+        Self { course, factor, states }
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SessionState {
     Running,
@@ -125,7 +126,7 @@ pub enum SessionState {
     Ended,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SessionDurability {
     Kept,
@@ -198,8 +199,12 @@ pub struct NodeOverview {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub node: Option<NodeStatus>,
-    /// Oldest first.
+    /// Of this server, oldest first, then those of the others that share its store.
     pub sessions: Vec<SessionStatus>,
+    /// Servers whose sessions are missing, because they have not answered.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub silent_nodes: Vec<String>,
 }
 
 /// `POST /api/v1/sessions/{id}/link`.
@@ -237,11 +242,26 @@ pub struct StoreStatus {
 pub struct SwarmStatus {
     /// The server that was asked first; none where no others can share its store.
     pub nodes: Vec<SwarmNode>,
+    /// For callers who may read the figures of the node, where others can share its store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub refused_links: Option<RefusedLinks>,
     /// Present while the store does not answer, and others may have gone on with this server's sessions: for how long, in
     /// milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub outdated_ms: Option<u32>,
+}
+
+/// Connections with other servers that this one has ended since it started, by the reason.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub struct RefusedLinks {
+    /// No lease shows the key of the other side.
+    pub unknown_key: u64,
+    /// The other side speaks a version that is not understood.
+    pub other_version: u64,
+    /// A message was too long, or could not be read.
+    pub broken_message: u64,
 }
 
 /// A server that holds a lease.

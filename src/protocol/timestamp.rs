@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::json;
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
@@ -10,7 +10,8 @@ use utoipa::{PartialSchema, ToSchema};
 use crate::protocol::schema::written;
 
 /// Microseconds since the Unix epoch.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(transparent)]
 pub struct Timestamp {
     pub unix_microseconds: i64,
 }
@@ -42,8 +43,12 @@ impl Timestamp {
     }
 }
 
+/// Text for people, microseconds between nodes.
 impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if !serializer.is_human_readable() {
+            return serializer.serialize_i64(self.unix_microseconds);
+        }
         let text = self.rfc3339();
         serializer.serialize_str(std::str::from_utf8(&text).expect("digits and punctuation only"))
     }

@@ -5,6 +5,8 @@ pub mod schema;
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::{ProbeId, SessionId, SystemVersion};
 use crate::policy::verification::{
     CONFIDENCE, Claim, Faults as RowFaults, PROBES, PROBES_MAX, Verdict,
@@ -146,7 +148,7 @@ fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, Malformed>
 }
 
 /// What a check came to.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct VerificationResult {
     pub probe_id: ProbeId,
     /// The version and the iteration of the state that was looked at.

@@ -1,11 +1,12 @@
 //! What a client should know of a request that was accepted all the same.
 
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::protocol::json::JsonObject;
 
 /// Something accepted that the sender may not have meant.
-#[derive(Debug, Clone, PartialEq, Eq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Warning {
     /// JSON pointer into the request, or empty where none applies.
     pub pointer: String,

@@ -1,10 +1,11 @@
 //! Time, real or virtual. The one place that reads a clock.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use futures_util::future::Either;
+use futures_util::future::{Either, select};
 
 use crate::protocol::timestamp::Timestamp;
 use crate::runtime::moment::Moment;
@@ -79,6 +80,14 @@ impl Clock {
             }
         };
         Timestamp { unix_microseconds }
+    }
+
+    /// What `work` gives, unless `limit` passes before. It is dropped then.
+    pub async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(work), pin!(self.sleep(limit))).await {
+            Either::Left((done, _)) => Some(done),
+            Either::Right(_) => None,
+        }
     }
 
     /// Resolves when `delay` of this clock has passed: to the millisecond on a real one, to the nanosecond on a

@@ -5,9 +5,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use tokio::task::JoinError;
+
 use crate::ids::{NodeId, SessionId};
 use crate::runtime::clock::Clock;
 use crate::runtime::entropy::Entropy;
+use crate::runtime::links::Links;
 use crate::runtime::mistake::Mistake;
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Recorder;
@@ -40,6 +43,8 @@ pub struct Environment {
     pub entropy: Entropy,
     pub recorder: Recorder,
     pub work_cost: WorkCost,
+    /// None where the node reaches no others.
+    pub links: Option<Arc<dyn Links>>,
     /// None outside simulated worlds.
     pub mishaps: Option<Arc<dyn Mishaps>>,
 }
@@ -53,6 +58,18 @@ impl Environment {
             slowness += ASKED.fetch_add(1, Ordering::Relaxed).count_ones() % 2;
         }
         Stopwatch::start(&self.clock, self.work_cost.times(slowness))
+    }
+
+    /// Does work on a thread that serves nobody. A simulated world has one thread, and there it is done in
+    /// place: when another one is done is chance.
+    pub async fn aside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        match self.work_cost {
+            WorkCost::Measured => actix_rt::task::spawn_blocking(work).await,
+            WorkCost::Charged { .. } => Ok(work()),
+        }
     }
 
     /// What is to become of a session's memory now.
@@ -100,6 +117,7 @@ pub mod tests {
             recorder: Recorder::new(node, clock.clone(), Arc::new(Unread)),
             clock,
             work_cost: WorkCost::Measured,
+            links: None,
             mishaps: None,
         }
     }

@@ -154,6 +154,16 @@ pub enum Event {
     PeerLost {
         peer: SocketAddr,
     },
+    /// Another node has passed on a request, which has been relayed so many times by now.
+    Relayed {
+        session: SessionId,
+        hops: u8,
+    },
+    /// A connection with another node, or with a stranger, was ended because of what it has shown or sent.
+    LinkRefused {
+        peer: Option<SocketAddr>,
+        fault: String,
+    },
 }
 
 impl Event {
@@ -162,6 +172,7 @@ impl Event {
         match self {
             Self::SessionOpened { session, .. }
             | Self::ListenerJoined { session, .. }
+            | Self::Relayed { session, .. }
             | Self::ListenerLeft { session, .. }
             | Self::QuantumStarted { session, .. }
             | Self::QuantumDone { session, .. }
@@ -184,6 +195,7 @@ impl Event {
             | Self::SessionRemoved { session, .. } => Some(*session),
             Self::SessionRefused { .. }
             | Self::DrainStarted { .. }
+            | Self::LinkRefused { .. }
             | Self::PeerFound { .. }
             | Self::PeerLost { .. } => None,
         }
@@ -297,6 +309,13 @@ impl fmt::Display for Event {
             }
             Self::SessionRemoved { session, cause } => {
                 write!(f, "session_removed {session} {cause:?}")
+            }
+            Self::Relayed { hops, .. } => write!(f, "relayed hops {hops}"),
+            Self::LinkRefused { peer: Some(peer), fault } => {
+                write!(f, "link_refused {peer}: {fault}")
+            }
+            Self::LinkRefused { peer: None, fault } => {
+                write!(f, "link_refused a stranger: {fault}")
             }
             Self::PeerFound { peer } => write!(f, "peer_found {peer}"),
             Self::PeerLost { peer } => write!(f, "peer_lost {peer}"),

@@ -43,6 +43,14 @@ pub enum Mistake {
     GoesOnWithoutLease,
     /// What the store has forgotten is taken for kept.
     BelievesForgottenLog,
+    /// An update without a name is sent again when its answer was lost.
+    RepeatsUnnamedUpdates,
+    /// A relayed stream goes on after the first frame that its listener has not had.
+    RelaysOneTooLate,
+    /// A request that was relayed is relayed again.
+    RelaysInCircles,
+    /// The listeners of other nodes are told the end of a node that drains.
+    PassesDrainingOn,
 }
 
 impl Mistake {

@@ -9,7 +9,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::ids::SessionId;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{PublicKey, SessionId};
 
 /// A change of what is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +71,7 @@ impl TakenUp {
 }
 
 /// Where the clients of a node reach it. Written as they need it: `https://10.0.0.7:3000`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAddress {
     pub socket: SocketAddr,
     /// Whether it speaks HTTPS there. Who came by HTTPS is not to be sent to plain HTTP with a key.
@@ -92,6 +94,21 @@ pub struct Peer {
     pub sessions: usize,
     /// How long its lease lasts if it is not renewed.
     pub lease_left: Duration,
+    /// None for a node of the version before links.
+    pub key: Option<PublicKey>,
+}
+
+impl Peer {
+    pub fn contact(&self) -> Option<Contact> {
+        self.key.map(|key| Contact { address: self.address, key })
+    }
+}
+
+/// How other nodes reach one run of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Contact {
+    pub address: NodeAddress,
+    pub key: PublicKey,
 }
 
 /// What a node learns when it renews its lease.
@@ -139,7 +156,7 @@ pub trait Storage: Send {
     /// It cannot be read, or the counting would not outlast the process.
     fn take_up(&mut self, session: SessionId, from_others: bool) -> Result<TakenUp, StorageFault>;
 
-    /// Lets go of a session that was taken up and cannot be read, so that another node may try.
+    /// Lets go of a session that was taken up and cannot go on here, so that another node may try.
     ///
     /// # Errors
     /// It cannot be reached.
@@ -161,6 +178,14 @@ pub trait Storage: Send {
     /// It cannot be reached.
     fn renew_lease(&mut self) -> Result<Renewal, StorageFault> {
         Err(StorageFault::new("nobody shares it"))
+    }
+
+    /// Ends the lease of the node at `address` before its time, if it still shows this key.
+    ///
+    /// # Errors
+    /// It cannot be reached.
+    fn revoke_lease(&mut self, _address: SocketAddr, _key: PublicKey) -> Result<(), StorageFault> {
+        Ok(())
     }
 
     /// Sessions of this node that the storage no longer has as this node left them: [`StorageFault::Forgotten`] or
@@ -195,7 +220,7 @@ pub trait Storage: Send {
 }
 
 /// Why something is not kept.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StorageFault {
     /// The storage cannot be read or written.
     #[error("{0}")]

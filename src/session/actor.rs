@@ -143,6 +143,9 @@ impl Session {
                     Joined::Resumed => return None,
                     Joined::Missed(gap) => Some(gap),
                 };
+                if is_late {
+                    self.announcer.expect_own(subscription, gap);
+                }
                 let newcomer = Newcomer { subscription, include_solution, gap };
                 return is_late.then_some(Input::Joined(newcomer));
             }

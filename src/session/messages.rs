@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use actix::{Message, Recipient};
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::ids::{FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
@@ -53,7 +54,7 @@ pub struct Restored {
 }
 
 /// Why a session was not started.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OpenRefused {
     #[error(transparent)]
     Overloaded(#[from] Overload),
@@ -77,6 +78,8 @@ pub struct SessionHandle {
     pub forget_residuals: Recipient<ForgetResiduals>,
     /// n.
     pub unknowns: usize,
+    /// It ends when nobody listens any more.
+    pub is_attached: bool,
     pub stop: Recipient<StopSession>,
     pub park: Recipient<Park>,
     /// It leaves for the store without being told to. Set before anybody hears of it: the directory knows more.
@@ -123,7 +126,7 @@ pub struct ReadSolution {
 }
 
 /// What a session has come to.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reading {
     pub status: SessionStatus,
     /// `None` while the solve is away in a long set-up, and where a session has ended without a state.
@@ -139,7 +142,7 @@ impl Reading {
 }
 
 /// A state of `x` with the residual that was measured for it.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SolutionState {
     pub system_version: SystemVersion,
     pub iteration: u64,
@@ -152,7 +155,7 @@ pub struct SolutionState {
     pub x: Arc<Vec<f64>>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SolutionUnavailable {
     #[error("the session has no state that can be read, or is in a long set-up")]
     NoState,
@@ -190,7 +193,7 @@ impl ApplyCosts {
 }
 
 /// What became of changes, in their order.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CostVerdicts {
     pub verdicts: Vec<CostVerdict>,
     /// Whether those that were accepted would outlast the process; none where nothing is kept.
@@ -226,7 +229,7 @@ pub struct Verify {
 }
 
 /// How a state is to be checked.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Challenge {
     /// So many probes of rows that the node draws.
     Random {
@@ -238,7 +241,7 @@ pub enum Challenge {
 }
 
 /// What a check came to.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verification {
     pub probe_id: ProbeId,
     pub state: ProbedState,
@@ -248,7 +251,7 @@ pub struct Verification {
     pub escalated: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum QuestionUnavailable {
     /// It takes no changes either.
     #[error(transparent)]
@@ -261,7 +264,7 @@ pub enum QuestionUnavailable {
     InSetUp,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum CostsUnavailable {
     #[error("there is no session {0}")]
     UnknownSession(SessionId),
@@ -285,6 +288,8 @@ pub enum CostsUnavailable {
     Unsettled,
     #[error("session {0} is at the node {1}")]
     Elsewhere(SessionId, NodeAddress),
+    #[error("the node {0} may have the session, and cannot be reached from this one")]
+    Unreachable(NodeAddress),
     #[error("what is kept of session {0} cannot be gone on with")]
     Unreadable(SessionId),
     #[error("{pending} edits already wait for this session, at most {pending_max} may")]

@@ -14,4 +14,4 @@ pub(crate) mod session_index;
 pub mod solve;
 mod state;
 pub(crate) mod timer;
-mod watching;
+pub(crate) mod watching;

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::SystemVersion;
 use crate::policy::verification::{Claim, Verdict};
 use crate::protocol::entries::EntriesOptions;
+use crate::solver::picture::Picture;
 use crate::solver::proof::entry::EntryAnswer;
 use crate::solver::system::CsrMatrix;
 
@@ -18,7 +21,7 @@ pub enum Question {
 }
 
 /// Which entries, how close, and how dear they may be.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct EntriesQuestion {
     pub entries: Vec<usize>,
     pub options: EntriesOptions,
@@ -41,7 +44,7 @@ pub enum Answer {
 }
 
 /// Entries of one state of a live session.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct EntriesState {
     pub system_version: SystemVersion,
     pub unknowns: usize,
@@ -62,7 +65,7 @@ pub struct MatrixState {
 }
 
 /// What a look at some rows of a state came to.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ProbedState {
     pub system_version: SystemVersion,
     pub iteration: u64,
@@ -71,4 +74,13 @@ pub struct ProbedState {
     /// Rows are not as they should be, and the session is going to mend that.
     pub is_being_corrected: bool,
     pub took: Duration,
+}
+
+/// How `x` of a session may be drawn.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SessionPicture {
+    pub system_version: SystemVersion,
+    pub unknowns: usize,
+    /// None where the structure of the matrix is not worth one.
+    pub picture: Option<Picture>,
 }

@@ -522,7 +522,7 @@ mod tests {
         let mut delta = CostDelta::default();
         delta.edit_rhs(0, Change::Add(5.0), None);
         let before = solve.iteration();
-        let report = run(&mut solve, vec![SourcedDelta { delta, source: None }], lane);
+        let report = run(&mut solve, vec![SourcedDelta::new(delta, None)], lane);
         assert_eq!((report.verdicts.len(), report.accepted.updates), (1, 1));
         assert_eq!((solve.iteration(), &report.reports), (before, &vec![]), "nothing was stepped");
         assert_eq!((solve.lane(), solve.is_converged()), (next, false));
@@ -562,7 +562,7 @@ mod tests {
         assert!(!solve.keeps_waiting(1_000), "nothing is under way");
         let mut delta = CostDelta::default();
         (0..n).for_each(|row| delta.edit_rhs(row, Change::Add(1e-3), None));
-        run(&mut solve, vec![SourcedDelta { delta, source: None }]);
+        run(&mut solve, vec![SourcedDelta::new(delta, None)]);
         assert!(!solve.is_converged(), "one piece of work does not settle it");
         assert!(solve.keeps_waiting(8) && !solve.keeps_waiting(7));
         while !solve.is_converged() {
@@ -589,7 +589,7 @@ mod tests {
             assert_eq!((solve.lane(), solve.stage()), (Lane::Short, Stage::Iterating));
             let mut delta = CostDelta::default();
             delta.edit_rhs(row, Change::Add(1.0), None);
-            let report = run(&mut solve, vec![SourcedDelta { delta, source: None }]);
+            let report = run(&mut solve, vec![SourcedDelta::new(delta, None)]);
             assert_eq!((report.accepted.updates, solve.is_converged()), (1, false));
         }
     }
@@ -632,7 +632,7 @@ mod tests {
                     delta.edit_entry(row, (row * 31 + turn) % ORDER, Change::Add(1e-4), None);
                     delta.edit_rhs(row, Change::Add(1.0), None);
                 }
-                let changes = vec![SourcedDelta { delta, source: None }];
+                let changes = vec![SourcedDelta::new(delta, None)];
                 let report = quantum(
                     &clock,
                     &mut solve,
@@ -661,7 +661,7 @@ mod tests {
             delta.edit_rhs(0, Change::Add(1.0), None);
             let key = UpdateKey::Id(id.to_string().into());
             let source = UpdateSource { node: "meter".to_owned(), key, sent_at: None };
-            SourcedDelta { delta, source: Some(source) }
+            SourcedDelta::new(delta, Some(source))
         };
         let mut verdicts = |second, from: usize, count: usize| {
             let now = Moment::default().after(Duration::from_secs(second));

@@ -37,7 +37,8 @@ impl ListenerWatcher {
     }
 }
 
-async fn until_it_has_gone(
+/// Resolves when a listener has left, or has taken nothing for `stall_limit`; it is cut off then.
+pub async fn until_it_has_gone(
     listener: &ListenerWatch,
     environment: &Environment,
     stall_limit: Duration,

@@ -115,7 +115,7 @@ impl CostSender {
         let mut delta = CostDelta::default();
         delta.edit_rhs(self.draws.random_range(0..self.order), Change::Add(1.0), Some(f64::MAX));
         let process = self.machines.process().await;
-        let update = SourcedDelta { delta, source: None };
+        let update = SourcedDelta::new(delta, None);
         let applying = process.node.apply_costs(self.session, vec![update]);
         let told = match self.machines.ask(&process, applying).await {
             Some(Ok(told)) => told.verdicts.iter().map(describe).collect(),
@@ -146,7 +146,7 @@ impl CostSender {
     async fn offer(&mut self, at: usize, process: &Process) -> Option<Result<(), Unanswered>> {
         let key = UpdateKey::Sequence(at as u64 + 1);
         let source = Some(UpdateSource { node: self.who.clone(), key, sent_at: None });
-        let update = SourcedDelta { delta: self.sent[at].delta.clone(), source };
+        let update = SourcedDelta::new(self.sent[at].delta.clone(), source);
         let asked = self.clock.now();
         self.kept_in = self.kept_in.max(self.machines.life_of(self.session).unwrap_or_default());
         let applying = process.node.apply_costs(self.session, vec![update]);
@@ -427,6 +427,8 @@ impl CostSender {
 
 fn describe(verdict: &CostVerdict) -> String {
     match verdict {
+        CostVerdict::OutcomeUnknown => "outcome unknown".to_owned(),
+        CostVerdict::Elsewhere(_, owner) => format!("left for {owner}"),
         CostVerdict::Accepted { system_version } => {
             format!("counts from version {}", system_version.0)
         }

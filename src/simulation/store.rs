@@ -582,6 +582,7 @@ impl Storage for MountedStore {
             host: node.to_string(),
             sessions: lease.sessions,
             lease_left: lease.until.since(now),
+            key: None,
         };
         let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
         let (own, others) = (peer((&node, &lease)), others.map(peer).collect());

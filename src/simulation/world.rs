@@ -318,6 +318,7 @@ impl World {
         let clock = self.clock();
         let picoseconds_per_nonzero = self.scenario.node.picoseconds_per_nonzero;
         Environment {
+            links: None,
             node,
             entropy: Entropy::seeded(self.seed, node),
             recorder: Recorder::new(node, clock.clone(), Arc::new(self.trace.clone())),
@@ -385,7 +386,7 @@ async fn let_go(machines: &[Machine], clock: &Clock) -> Option<Fault> {
 async fn held_by(machine: &Machine) -> Option<String> {
     let process = machine.process().await;
     let deleting = async {
-        for status in process.node.list(usize::MAX).await.unwrap_or_default() {
+        for status in process.node.list(usize::MAX).await.unwrap_or_default().sessions {
             // It may have gone by itself.
             let _ = process.node.delete(status.session_id).await;
         }

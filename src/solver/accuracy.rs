@@ -1,6 +1,7 @@
 //! How good an `x` is, in every answer the same: what is known of its error, how many digits can be trusted, and what
 //! the matrix leaves open.
 
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::solver::undetermined::Undetermined;
@@ -10,13 +11,13 @@ const NO_DIGIT: f64 = 0.5;
 const THREE_DIGITS: f64 = 1e-3;
 
 /// What is known of an `x` beside its residual.
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Accuracy {
     /// Of `x* − x`, where `x*` is exact for the numbers as they are stored.
     pub error_bound: StatedBound,
     /// Present where fewer than three digits of `x` are certain: for people.
     #[schema(value_type = String, nullable = false)]
-    pub certainty: Option<&'static str>,
+    pub certainty: Option<String>,
     /// Present where the matrix is singular: what may be added to `x`, or why nothing solves the system.
     #[schema(required = false)]
     pub undetermined: Vec<Undetermined>,
@@ -48,8 +49,8 @@ impl Accuracy {
 }
 
 /// How much a bound is worth.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ToSchema)]
-#[schema(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum BoundKind {
     /// A theorem, rounding included.
     Proven,
@@ -70,7 +71,7 @@ impl BoundKind {
 }
 
 /// A bound of `‖x* − x‖∞`, or of one entry of it.
-#[derive(Debug, Clone, Copy, PartialEq, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StatedBound {
     pub kind: BoundKind,
     /// Infinite where the kind is `None`.

@@ -25,14 +25,14 @@ use columns::ColumnSum;
 use dominance::Reach;
 use graph::Arrows;
 use pass::Columns;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A relative difference of mirrored entries that rounding in the sender's arithmetic explains.
 pub const SYMMETRY_ROUNDING: f64 = 1e-12;
 
 /// What reading the rows and columns of `A` (n by n) found.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Analysis {
     pub order: usize,
     /// Stored entries, explicit zeros included.
@@ -69,7 +69,7 @@ pub struct Analysis {
 }
 
 /// Is `A = Aᵀ`?
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Symmetry {
     /// `(i, j)` is stored exactly where `(j, i)` is.
     pub pattern: bool,
@@ -91,7 +91,7 @@ impl Symmetry {
 }
 
 /// `a(row, col) = value` while `a(col, row) = mirrored`; 0 where nothing is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Asymmetry {
     pub row: usize,
     pub col: usize,
@@ -100,7 +100,7 @@ pub struct Asymmetry {
 }
 
 /// The diagonal of `A`. A missing entry is a zero.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Diagonal {
     pub zeros: usize,
     #[schema(required)]
@@ -113,7 +113,7 @@ pub struct Diagonal {
 }
 
 /// The signs beside the diagonal.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Signs {
     /// No positive entry beside the diagonal.
     pub z_matrix: bool,
@@ -123,7 +123,7 @@ pub struct Signs {
 }
 
 /// One entry of the matrix.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Entry {
     pub row: usize,
     pub col: usize,
@@ -131,14 +131,14 @@ pub struct Entry {
 }
 
 /// Largest `i − j` (lower) and `j − i` (upper) of a stored entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Bandwidth {
     pub lower: usize,
     pub upper: usize,
 }
 
 /// Connected components of the graph in which a nonzero `a_ij` joins `i` and `j`: independent systems.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Components {
     pub count: usize,
     /// Unknowns in the largest.
@@ -146,7 +146,7 @@ pub struct Components {
 }
 
 /// What the places of the nonzeros alone decide.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Structure {
     pub empty_rows: usize,
     #[schema(required)]
@@ -158,7 +158,7 @@ pub struct Structure {
 }
 
 /// A sufficient condition that was met. Each makes the comparison matrix a nonsingular M-matrix.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HMatrixProof {
     StrictRows,

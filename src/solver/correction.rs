@@ -1,6 +1,7 @@
 //! What can be done about a solve that has gone astray, and what was done. When it is done is decided by
 //! the caller (`policy::correcting`).
 
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::solver::options::{MethodName, PreconditionerName};
@@ -9,8 +10,8 @@ use crate::solver::options::{MethodName, PreconditionerName};
 pub const DAMPING: f64 = 0.8;
 
 /// A way to bring a solve back, the mildest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ToSchema)]
-#[schema(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum Correction {
     /// The residual is measured afresh, and the method goes on from it with what it has set up.
     Measure,

@@ -12,6 +12,7 @@ use coarsening::Coarser;
 use graph::Graph;
 use grid::Grid;
 use layout::Layout;
+use serde::{Deserialize, Serialize};
 
 /// No picture is made of matrices with more entries. One takes about 25 bytes for each entry while it is made.
 pub const ENTRIES_MAX: usize = 8_000_000;
@@ -27,7 +28,7 @@ const SMALL: usize = 200;
 const EDGE_LENGTH_MAX: f64 = 0.25;
 
 /// Nodes and edges to be drawn.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Picture {
     /// Columns, lines and layers, where the unknowns are the points of a grid one after the other. Of several layers the
     /// middle one is shown.
@@ -43,7 +44,7 @@ pub struct Picture {
 }
 
 /// Entries of the matrix that a picture shows.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PicturedEntries {
     /// `aᵢᵢ` of each node.
     pub diagonal: Vec<f64>,

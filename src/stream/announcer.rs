@@ -27,7 +27,7 @@ pub struct Announcer {
     sequence: FrameSequence,
     facts: Vec<Arc<Frame>>,
     history: FrameHistory,
-    /// Numbers that no frame had: from this one up to that.
+    /// The end of the life before, and the first frame of this one. No frame had the numbers between them.
     unused: Option<(FrameSequence, FrameSequence)>,
     last_update: Option<Arc<Frame>>,
     last_signal: Option<Arc<Frame>>,
@@ -45,7 +45,7 @@ struct Listener {
 /// What a listener that was added has got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Joined {
-    /// The facts so far and the last update.
+    /// The facts so far and the last update, or all frames of this life.
     New,
     /// Every frame that it had missed, or what there still is of a session that has ended.
     Resumed,
@@ -74,7 +74,7 @@ impl Announcer {
     /// With `closed_with`, the last of them, there were none after it.
     pub fn go_on_after(&mut self, sequence: FrameSequence, closed_with: Option<FrameSequence>) {
         self.sequence = sequence;
-        self.unused = closed_with.map(|last| (last.next(), sequence.next()));
+        self.unused = closed_with.map(|last| (last, sequence.next()));
     }
 
     /// Adds a listener and sends it what it has not had: with `from`, the frames from this one on, and
@@ -87,16 +87,16 @@ impl Announcer {
         from: Option<FrameSequence>,
     ) -> Joined {
         let listener = Listener { frames, include_solution, is_forgotten: Cell::new(false) };
-        let (so_far, joined) = match from {
+        let first_of_life = self
+            .unused
+            .filter(|(end, first)| from.is_some_and(|from| (*end..=*first).contains(&from)));
+        let first_of_life = first_of_life.map(|(_, first)| first);
+        let (so_far, joined) = match first_of_life.or(from) {
             None => self.all_so_far(),
-            Some(from) if self.unused.is_some_and(|(first, end)| (first..=end).contains(&from)) => {
-                self.so_far_in_this_life()
-            }
             Some(from) => match self.history.since(from, self.sequence) {
                 Some(missed) if missed.is_empty() => {
                     // Who has had the end is told it again: nothing else would ever come.
-                    let end = self.facts.last().filter(|last| is_end(last)).cloned();
-                    (Vec::from_iter(end), Joined::Resumed)
+                    (Vec::from_iter(self.end().cloned()), Joined::Resumed)
                 }
                 Some(missed) => {
                     let missed = match include_solution {
@@ -104,7 +104,9 @@ impl Announcer {
                         false => without_solutions(&missed),
                     };
                     listener.frames.begin_with(missed, self.environment.node);
-                    (vec![], Joined::Resumed)
+                    // Its `x` is another than this life began with, so it needs the present one.
+                    let is_new = first_of_life.is_some() && self.end().is_none();
+                    (vec![], if is_new { Joined::New } else { Joined::Resumed })
                 }
                 None => self.so_far_after_a_gap(from),
             },
@@ -120,15 +122,8 @@ impl Announcer {
         (so_far, joined)
     }
 
-    /// For a listener that has had the last frame of an earlier life. Its `x` is another than this life began with,
-    /// so that it needs the present one, not all frames.
-    fn so_far_in_this_life(&self) -> (Vec<Arc<Frame>>, Joined) {
-        let all = self.all_so_far();
-        let first = self.unused.map_or(FrameSequence::default(), |(_, first)| first);
-        match first.0 + all.0.len() as u64 > self.sequence.0 {
-            true => all,
-            false => self.so_far_after_a_gap(first),
-        }
+    fn end(&self) -> Option<&Arc<Frame>> {
+        self.facts.last().filter(|last| is_end(last))
     }
 
     /// What there still is for a listener that wanted everything from this number on.
@@ -206,6 +201,15 @@ impl Announcer {
         }
     }
 
+    /// Says that [`announce_to`](Self::announce_to) is yet to come for a listener, with this gap if there is one.
+    pub fn expect_own(&self, subscription: SubscriptionId, gap: Option<Gap>) {
+        if let Some(Listener { frames, .. }) = self.listeners.get(&subscription)
+            && (gap.is_some() || frames.is_lossless())
+        {
+            frames.begin_opening();
+        }
+    }
+
     /// Sends one listener what only it needs, under the number of the last frame.
     pub fn announce_to(
         &self,
@@ -225,6 +229,7 @@ impl Announcer {
         };
         let frames: Vec<_> = bodies.into_iter().map(frame).collect();
         listener.send_own(&frames, &self.environment);
+        listener.frames.finish_opening(self.environment.node);
     }
 }
 

@@ -3,17 +3,21 @@
 //!
 //! There is no actor between the two. The session wakes the socket's task directly, and only if that task waits.
 
+use std::fmt;
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::ids::NodeId;
 use crate::protocol::announcement::Announcement;
+use crate::protocol::frame::{EndReason, Frame};
 use crate::solver::change_tracker::XPartialMax;
 use crate::stream::outbound_queue::FrameBatch;
 use crate::stream::outbound_queue::OutboundQueue;
+use crate::stream::position::Position;
 use crate::stream::wake_batch::wake_soon;
 
 /// A client's socket, as far as those who send over it must know: whether it takes anything, and whether
@@ -28,9 +32,15 @@ struct SocketState {
     taken: AtomicU64,
     cut: Notify,
     was_cut: AtomicBool,
+    is_at_another_node: bool,
 }
 
 impl ClientSocket {
+    /// That of a client of another node, which alone sees whether it has stalled.
+    pub fn at_another_node() -> Self {
+        Self(Arc::new(SocketState { is_at_another_node: true, ..SocketState::default() }))
+    }
+
     /// To be called for every piece that the socket took.
     pub fn note_taken(&self) {
         self.0.taken.fetch_add(1, Ordering::Relaxed);
@@ -60,6 +70,19 @@ pub struct FrameReceiver {
     ended: bool,
     /// Its place among the streams of the node.
     _place: Option<OwnedSemaphorePermit>,
+    resumption: Option<Box<Resumption>>,
+}
+
+/// How a stream goes on that has broken off.
+struct Resumption {
+    position: Position,
+    resume: Box<dyn Fn(Position, FrameSender) + Send + Sync>,
+}
+
+impl fmt::Debug for Resumption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.position.fmt(f)
+    }
 }
 
 /// How a listener fares, for whoever decides when it has gone.
@@ -86,6 +109,13 @@ struct State {
     has_left: bool,
     has_end: bool,
     conflated: u64,
+    is_lossless: bool,
+    /// The listener is yet to get the present `x`, or to be told of a gap.
+    is_opening: bool,
+    /// Its end is one from which the stream cannot go on.
+    is_final: bool,
+    /// Wakes a sender that waits until the socket has taken everything.
+    feeder: Option<Waker>,
 }
 
 /// A connected pair, for a stream that goes over `socket`.
@@ -98,10 +128,17 @@ pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
         has_left: false,
         has_end: false,
         conflated: 0,
+        is_lossless: false,
+        is_opening: false,
+        is_final: false,
+        feeder: None,
     };
     let way = Arc::new(Way { state: Mutex::new(state), left: Notify::new() });
     let sender = FrameSender { way: Arc::clone(&way), socket: socket.clone() };
-    (sender, FrameReceiver { way, socket: socket.clone(), ended: false, _place: None })
+    (
+        sender,
+        FrameReceiver { way, socket: socket.clone(), ended: false, _place: None, resumption: None },
+    )
 }
 
 impl Way {
@@ -122,10 +159,41 @@ impl FrameSender {
     /// Updates that take the place of others carry at most so many entries of `x`. To be said before anything
     /// is sent.
     pub fn limit_updates(&self, x_partial: XPartialMax) {
-        self.way.state().queue = OutboundQueue::new(x_partial);
+        let mut state = self.way.state();
+        (state.queue, state.is_lossless) =
+            (OutboundQueue::new(x_partial), x_partial == XPartialMax::All);
     }
 
-    /// What the listener has missed; it gets all of it. To be called before anything is sent.
+    pub fn is_lossless(&self) -> bool {
+        self.way.state().is_lossless
+    }
+
+    /// What is sent until [`finish_opening`](Self::finish_opening) is of use only as a whole.
+    pub fn begin_opening(&self) {
+        self.way.state().is_opening = true;
+    }
+
+    pub fn finish_opening(&self, node: NodeId) {
+        self.change(node, |state| state.is_opening = false);
+    }
+
+    /// Sends an end after which the stream is not resumed, whatever its reason.
+    pub fn end_with(self, end: Frame, node: NodeId) {
+        self.way.state().is_final = true;
+        self.send(&Arc::new(Announcement::new(vec![Arc::new(end)])), node);
+    }
+
+    /// Resolves when the socket has taken all that was sent.
+    pub async fn taken(&self) {
+        poll_fn(|context| {
+            let mut state = self.way.state();
+            state.feeder = (!state.queue.is_empty()).then(|| context.waker().clone());
+            if state.feeder.is_some() { Poll::Pending } else { Poll::Ready(()) }
+        })
+        .await;
+    }
+
+    /// What the listener has missed; it gets all of it. To be called while nothing waits for it.
     pub fn begin_with(&self, missed: Vec<Arc<Announcement>>, node: NodeId) {
         self.change(node, |state| state.queue.begin_with(missed));
     }
@@ -166,10 +234,10 @@ impl ListenerWatch {
         self.socket.0.taken.load(Ordering::Relaxed)
     }
 
-    /// Whether the socket has taken all that there was for it.
+    /// Whether the socket has taken all that there was for it, as far as this node can see.
     pub fn is_idle(&self) -> bool {
         let state = self.way.state();
-        !state.is_busy && state.queue.is_empty()
+        self.socket.0.is_at_another_node || !state.is_busy && state.queue.is_empty()
     }
 
     /// Frames that took the place of others.
@@ -206,16 +274,66 @@ impl FrameReceiver {
         self
     }
 
+    /// The same for a stream that goes on if its sender is dropped before the end, or if its session moves. `resume` is
+    /// then given a new sender, and told where the listener stands.
+    pub fn resumed_by(
+        mut self,
+        position: Position,
+        resume: impl Fn(Position, FrameSender) + Send + Sync + 'static,
+    ) -> Self {
+        self.resumption = Some(Box::new(Resumption { position, resume: Box::new(resume) }));
+        self
+    }
+
+    /// The first frames in one batch, with the present `x` and the gap that belong to them. A stream that was resumed
+    /// between these would lack both, without anybody knowing.
+    pub async fn opening(&mut self) -> Option<FrameBatch> {
+        poll_fn(|context| {
+            let mut state = self.way.state();
+            if !state.is_closed && (state.is_opening || state.queue.is_empty()) {
+                state.waiting = Some(context.waker().clone());
+                return Poll::Pending;
+            }
+            let mut all = FrameBatch(vec![]);
+            while !state.queue.is_empty() {
+                all.0.extend(state.queue.take_batch().0);
+            }
+            (self.ended, state.has_end) = (all.is_last(), all.is_last());
+            Poll::Ready(Some(all).filter(|all| !all.0.is_empty()))
+        })
+        .await
+    }
+
     /// The next frames; `None` after the end frame, or when the session is no more. Cancel safe.
     pub async fn next(&mut self) -> Option<FrameBatch> {
-        std::future::poll_fn(|context| self.poll_next(context)).await
+        poll_fn(|context| self.poll_next(context)).await
     }
 
     /// Poll form of [`next`](Self::next), for bodies that are polled by a socket.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<FrameBatch>> {
-        if self.ended {
-            return Poll::Ready(None);
+        while !self.ended {
+            let mut batch = ready!(self.poll_way(context));
+            let Some(resumption) = &mut self.resumption else { return Poll::Ready(batch) };
+            let may_go_on = self.ended
+                && !self.way.state().is_final
+                && !self.socket.0.was_cut.load(Ordering::Relaxed);
+            let goes_on =
+                may_go_on && batch.as_mut().is_none_or(|it| it.drop_end(EndReason::Moved));
+            batch.iter().for_each(|batch| resumption.position.advance(batch));
+            if goes_on {
+                let (sender, mut former) = frame_channel(&self.socket);
+                std::mem::swap(&mut self.way, &mut former.way);
+                self.ended = false;
+                (resumption.resume)(resumption.position, sender);
+            }
+            if batch.as_ref().is_some_and(|batch| !batch.0.is_empty()) {
+                return Poll::Ready(batch);
+            }
         }
+        Poll::Ready(None)
+    }
+
+    fn poll_way(&mut self, context: &mut Context<'_>) -> Poll<Option<FrameBatch>> {
         // Blocks for the lock: with `try_lock`, a socket that is about to close could miss its end frame.
         let mut state = self.way.state();
         state.is_busy = !state.queue.is_empty();
@@ -224,6 +342,9 @@ impl FrameReceiver {
             self.ended = batch.is_last();
             state.has_end = self.ended;
             self.socket.note_taken();
+            let feeder = state.feeder.take();
+            drop(state);
+            feeder.into_iter().for_each(Waker::wake);
             return Poll::Ready(Some(batch));
         }
         if state.is_closed {
@@ -251,6 +372,6 @@ impl Drop for FrameReceiver {
         let left = std::mem::replace(&mut state.queue, OutboundQueue::new(XPartialMax::All));
         drop(state);
         drop(left);
-        self.way.left.notify_one();
+        self.way.left.notify_waiters();
     }
 }

@@ -6,4 +6,5 @@ pub mod frame_channel;
 pub mod frame_history;
 pub(crate) mod outbound_queue;
 pub(crate) mod owed_entries;
+pub mod position;
 pub(crate) mod wake_batch;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::{
-    ConvergenceSignal, CostsAccepted, Frame, FrameBody, IterationUpdate, XPartial,
+    ConvergenceSignal, CostsAccepted, EndReason, Frame, FrameBody, IterationUpdate, XPartial,
 };
 use crate::solver::change_tracker::XPartialMax;
 use crate::stream::owed_entries::OwedEntries;
@@ -30,6 +30,17 @@ pub struct FrameBatch(pub Vec<Arc<Announcement>>);
 impl FrameBatch {
     pub fn frames(&self) -> impl Iterator<Item = &Arc<Frame>> {
         self.0.iter().flat_map(|announcement| announcement.frames())
+    }
+
+    /// Takes the end off if it has this reason, which may leave no frame. Tells whether it had.
+    pub fn drop_end(&mut self, reason: EndReason) -> bool {
+        let is_it =
+            |frame: &Arc<Frame>| matches!(&frame.body, FrameBody::End(end) if end.reason == reason);
+        let Some(last) = self.0.pop_if(|last| last.frames().last().is_some_and(is_it)) else {
+            return false;
+        };
+        self.0.extend(Announcement::each_of(&last.frames()[..last.frames().len() - 1]));
+        true
     }
 
     /// Whether nothing follows.

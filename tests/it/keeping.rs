@@ -38,7 +38,8 @@ async fn a_session_outlives_the_failure_of_its_store_and_is_kept_again_as_a_whol
     let folder = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(folder.path());
     let config = NodeConfig { durability: Durability::Sync, ..NodeConfig::for_cores(2) };
-    let node = Node::launch_with(&config, NodeId::default(), Some(Box::new(storage.clone())), None);
+    let node =
+        Node::launch_with(&config, NodeId::default(), Some(Box::new(storage.clone())), None, None);
 
     let system = gallery::diagonally_dominant(100, 500, 2).unwrap();
     let mut rhs = system.rhs().to_vec();
@@ -58,7 +59,7 @@ async fn a_session_outlives_the_failure_of_its_store_and_is_kept_again_as_a_whol
         delta.edit_rhs(row, Change::Add(1.5), None);
         rhs[row] += 1.5;
         version += 1;
-        let update = SourcedDelta { delta, source: None };
+        let update = SourcedDelta::new(delta, None);
         let told: CostVerdicts = node.apply_costs(session, vec![update]).await.unwrap();
         let system_version = SystemVersion(version);
         assert_eq!(told.verdicts, [CostVerdict::Accepted { system_version }]);

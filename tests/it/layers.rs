@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// From the ground up. Those of one storey do not name each other.
-const STOREYS: [&[&str]; 10] = [
+const STOREYS: [&[&str]; 11] = [
     &["ids"],
     &["solver"],
     &["policy"],
@@ -14,6 +14,7 @@ const STOREYS: [&[&str]; 10] = [
     &["runtime"],
     &["stream"],
     &["session"],
+    &["swarm"],
     &["node"],
     &["http", "simulation"],
     &["cli"],
@@ -120,8 +121,9 @@ fn pure_layers_reach_for_no_clock_and_no_io() {
 fn actors_of_a_node_never_name_each_other() {
     let mut breaches = Vec::new();
     for source in sources().into_iter().filter(|source| source.layer == "node") {
-        // Who is connected to whom is told in `mod.rs`.
-        let Some(own) = source.inside() else { continue };
+        // Who is connected to whom is told in `mod.rs`. Two more files are parts of the node itself, and no actors.
+        let is_actor = |own: &String| own != "questions" && own != "relay";
+        let Some(own) = source.inside().filter(is_actor) else { continue };
         for (number, line) in source.lines() {
             for named in names_after(line, "crate::node::") {
                 if named != own && named != "messages" {

@@ -57,13 +57,13 @@ fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
 fn cost(row: usize, added: f64) -> SourcedDelta {
     let mut delta = CostDelta::default();
     delta.edit_rhs(row, Change::Add(added), None);
-    SourcedDelta { delta, source: None }
+    SourcedDelta::new(delta, None)
 }
 
 fn entry(row: usize, col: usize, value: f64, old_value: Option<f64>) -> SourcedDelta {
     let mut delta = CostDelta::default();
     delta.edit_entry(row, col, Change::Set(value), old_value);
-    SourcedDelta { delta, source: None }
+    SourcedDelta::new(delta, None)
 }
 
 fn accepted(version: u64) -> CostVerdict {
@@ -183,7 +183,7 @@ async fn a_change_is_applied_as_a_whole_or_not_at_all_and_once() {
     let mut half_bad = CostDelta::default();
     half_bad.edit_rhs(0, Change::Add(1.0), None);
     half_bad.edit_rhs(40, Change::Add(1.0), None);
-    let half_bad = SourcedDelta { delta: half_bad, source: None };
+    let half_bad = SourcedDelta::new(half_bad, None);
     let stale = entry(2, 2, 9.0, Some(judge.dense[2][2] + 1.0));
     let source = UpdateSource { node: "a".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
     let named = SourcedDelta { source: Some(source), ..cost(1, 0.5) };

@@ -122,7 +122,7 @@ async fn a_session_whose_listener_goes_stops_and_can_still_be_asked() {
         }
         actix_web::rt::task::yield_now().await;
     };
-    assert_eq!(ended, "listener_gone");
+    assert_eq!(ended.as_str(), "listener_gone");
     assert_eq!(node.solution(session).await.unwrap().x.len(), 90_000);
 }
 

@@ -53,7 +53,7 @@ fn config() -> NodeConfig {
 }
 
 fn node(config: &NodeConfig, storage: &SharedStorage) -> Node {
-    Node::launch_with(config, NodeId::default(), Some(Box::new(storage.clone())), None)
+    Node::launch_with(config, NodeId::default(), Some(Box::new(storage.clone())), None, None)
 }
 
 /// A node that holds two sessions, and where it keeps others.
@@ -101,10 +101,7 @@ fn add(row: usize, amount: f64, sequence: u64) -> SourcedDelta {
     let mut delta = CostDelta::default();
     delta.edit_rhs(row, Change::Add(amount), None);
     let key = UpdateKey::Sequence(sequence);
-    SourcedDelta {
-        delta,
-        source: Some(UpdateSource { node: "meter".to_owned(), key, sent_at: None }),
-    }
+    SourcedDelta::new(delta, Some(UpdateSource { node: "meter".to_owned(), key, sent_at: None }))
 }
 
 async fn read_to_end(mut frames: FrameReceiver) -> Vec<Frame> {
@@ -169,7 +166,7 @@ async fn the_largest_session_that_rests_gives_way_and_comes_back_for_whoever_wan
     assert_eq!((status.parked_sessions, status.running_sessions), (1, 3), "{status:?}");
     let parked = node.status(session).await.unwrap();
     assert_eq!((parked.unknowns, parked.end_reason), (1_000, None));
-    let listed = node.list(10).await.unwrap();
+    let listed = node.list(10).await.unwrap().sessions;
     assert!(listed.iter().any(|status| status.session_id == session));
 
     // Many want it at once; it comes back once, as it was, and knows what it has accepted.
@@ -224,7 +221,8 @@ async fn who_waits_for_a_parked_session_to_be_solved_is_answered_by_the_one_that
     push_out(&node, session).await;
     let (version, patience) = (SystemVersion(1), Duration::from_secs(60));
     // There may be no room before somebody else rests.
-    let reading = until(async || node.read_solved(session, version, patience).await.ok()).await;
+    let reading =
+        until(async || node.read_solved(session, version, patience, None).await.ok()).await;
     assert!(reading.solves(Some(version)) && reading.solves(None), "{:?}", reading.status);
     // Nor does it leave while somebody waits for what is still to come.
     let to_come = SystemVersion(reading.status.system_version.0 + 1);
@@ -235,7 +233,7 @@ async fn who_waits_for_a_parked_session_to_be_solved_is_answered_by_the_one_that
         assert_ne!(state_of(&node, session).await, SessionState::Parked);
         node.apply_costs(session, vec![add(7, 2.5, 2)]).await.unwrap();
     };
-    let (reading, ()) = join(node.read_solved(session, to_come, patience), others).await;
+    let (reading, ()) = join(node.read_solved(session, to_come, patience, None), others).await;
     assert!(reading.unwrap().solves(Some(to_come)));
 }
 
@@ -346,7 +344,7 @@ async fn a_session_that_nobody_wants_ends_and_nothing_of_it_is_kept() {
     let session = node.open(live(system(50, 2))).await.unwrap().session;
     until(async || (state_of(&node, session).await == SessionState::Ended).then_some(())).await;
     let ended = node.status(session).await.unwrap();
-    assert_eq!(ended.end_reason, Some("idle"));
+    assert_eq!(ended.end_reason, Some(EndReason::Idle));
     // What it came to can be read, as of every session that has ended.
     assert!(node.solution(session).await.unwrap().converged);
     // One that somebody listens to is wanted.

@@ -114,7 +114,7 @@ async fn change(node: &Node, session: SessionId, draws: &mut ChaCha8Rng) {
         let row = draws.random_range(0..ORDER);
         delta.edit_rhs(row, Change::Set(draws.random_range(-1.0..1.0)), None);
     }
-    let update = SourcedDelta { delta, source: None };
+    let update = SourcedDelta::new(delta, None);
     node.apply_costs(session, vec![update]).await.unwrap();
 }
 

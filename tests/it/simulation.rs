@@ -785,7 +785,11 @@ fn found_by(mistake: Mistake) -> (Invariant, &'static str) {
         Mistake::IgnoresMemoryLimit => (Invariant::MemoryIsBounded, LITTLE_MEMORY),
         Mistake::TakesOverTheLiving => (Invariant::AcknowledgedUpdatesCount, SWARM_OWNERS),
         Mistake::GoesOnWithoutLease => (Invariant::SessionsHaveOneOwner, SWARM_OWNERS),
-        Mistake::BelievesForgottenLog => (Invariant::AcknowledgedUpdatesCount, SWARM_OWNERS),
+        Mistake::RepeatsUnnamedUpdates
+        | Mistake::RelaysOneTooLate
+        | Mistake::RelaysInCircles
+        | Mistake::PassesDrainingOn
+        | Mistake::BelievesForgottenLog => (Invariant::AcknowledgedUpdatesCount, SWARM_OWNERS),
     }
 }
 

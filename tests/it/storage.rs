@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use weir::ids::{SessionId, SystemVersion};
+use weir::ids::{PublicKey, SessionId, SystemVersion};
 use weir::protocol::record::UpdateRecord;
 use weir::runtime::storage::folder::FolderStorage;
 use weir::runtime::storage::redis::{Member, RedisStorage};
@@ -302,8 +302,14 @@ const LEASE: Duration = Duration::from_millis(300);
 /// A node that serves at this port, or the next run of one.
 fn node(redis: &Redis, port: u16, run: u64) -> RedisStorage {
     let address = ([127, 0, 0, 1], port).into();
-    let member =
-        Member { address, is_encrypted: false, host: "test".to_owned(), run, lease: LEASE };
+    let member = Member {
+        key: PublicKey([0; 32]),
+        address,
+        is_encrypted: false,
+        host: "test".to_owned(),
+        run,
+        lease: LEASE,
+    };
     RedisStorage::open(&redis.address(), HOUR, member).unwrap()
 }
 
@@ -344,7 +350,14 @@ fn a_redis_is_connected_to_again_and_what_nobody_goes_on_with_vanishes() {
     assert_eq!((kept.session, kept.updates), (vec![9; 4], vec![vec![2; 3]]));
 
     let address = ([127, 0, 0, 1], 2).into();
-    let member = Member { address, is_encrypted: false, host: String::new(), run: 1, lease: LEASE };
+    let member = Member {
+        key: PublicKey([0; 32]),
+        address,
+        is_encrypted: false,
+        host: String::new(),
+        run: 1,
+        lease: LEASE,
+    };
     let brief = Duration::from_millis(1);
     let mut storage = RedisStorage::open(&redis.address(), brief, member).unwrap();
     let session = SessionId::from_random_bits(2);
@@ -488,6 +501,7 @@ fn a_change_is_kept_when_as_many_replicas_have_it_as_were_asked_for() {
     let redis = Redis::start();
     let open = || {
         let member = Member {
+            key: PublicKey([0; 32]),
             address: ([127, 0, 0, 1], 1).into(),
             is_encrypted: false,
             host: String::new(),
@@ -503,6 +517,7 @@ fn a_change_is_kept_when_as_many_replicas_have_it_as_were_asked_for() {
     while !replica.ask(&["INFO", "replication"]).contains("master_link_status:up") {}
     open().commit(&[whole(SessionId::from_random_bits(2), 0)]).unwrap();
     let member = Member {
+        key: PublicKey([0; 32]),
         address: ([127, 0, 0, 1], 2).into(),
         is_encrypted: false,
         host: String::new(),

@@ -270,7 +270,7 @@ impl Sender<'_> {
     }
 
     async fn apply(&self, deltas: Vec<CostDelta>) -> Result<(), StormError> {
-        let updates = deltas.into_iter().map(|delta| SourcedDelta { delta, source: None });
+        let updates = deltas.into_iter().map(|delta| SourcedDelta::new(delta, None));
         let verdicts = self.node.apply_costs(self.session, updates.collect()).await?;
         let is_accepted = |verdict: &CostVerdict| matches!(verdict, CostVerdict::Accepted { .. });
         verdicts.verdicts.iter().all(is_accepted).then_some(()).ok_or(StormError::Refused)

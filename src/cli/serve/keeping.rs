@@ -12,7 +12,7 @@ use rustix::system::uname;
 
 use crate::cli::address::parse_reachable;
 use crate::cli::duration::{parse_lease, parse_limit};
-use crate::ids::NodeId;
+use crate::ids::{NodeId, PublicKey};
 use crate::policy::durability::Durability;
 use crate::runtime::entropy::Entropy;
 use crate::runtime::storage::folder::FolderStorage;
@@ -26,7 +26,7 @@ pub struct KeepingArguments {
     /// weir/PORT in $XDG_STATE_HOME or ~/.local/state; none with port 0]
     #[arg(long, value_name = "WHERE", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<OsString>,
-    /// Where clients reach this server, if other servers share its Redis [default: the address that it listens at, or
+    /// Where the other servers that share its Redis reach this one [default: the address that it listens at, or
     /// from which it reaches the Redis]
     #[arg(long, value_name = "ADDRESS", env = "WEIR_ADVERTISE", value_parser = parse_reachable)]
     advertise: Option<SocketAddr>,
@@ -59,7 +59,7 @@ impl KeepingArguments {
     }
 
     /// Opens what was named, or the folder of the `port` that was asked for. Sessions of `duration_max` are not kept for
-    /// much longer. The server is bound at `bound`, and may speak HTTPS there.
+    /// much longer. The server is bound at `bound`, may speak HTTPS there, and shows `key` to other servers.
     ///
     /// # Errors
     /// What was named cannot be had.
@@ -68,6 +68,7 @@ impl KeepingArguments {
         port: u16,
         bound: SocketAddr,
         is_encrypted: bool,
+        key: PublicKey,
         duration_max: Duration,
     ) -> Result<Option<Box<dyn Storage>>, ExitCode> {
         let Some(named) = &self.store else { return Ok(default_storage(port)) };
@@ -90,6 +91,7 @@ impl KeepingArguments {
                     host: uname().nodename().to_string_lossy().into_owned(),
                     run: Entropy::system(NodeId(0)).stream("run").random(),
                     lease: self.lease,
+                    key,
                 };
                 let opened = RedisStorage::open(address, duration_max + REDIS_GRACE, member);
                 (opened.map(|storage| Box::new(storage) as _), "that Redis".to_owned())

@@ -120,7 +120,7 @@ pub struct Report {
     /// Of `‖x* − x‖∞`.
     error_bound: Option<Bound>,
     /// Where fewer than three digits of `x` are certain.
-    certainty: Option<&'static str>,
+    certainty: Option<String>,
     /// What a singular matrix leaves open.
     undetermined: Vec<Undetermined>,
     /// The same for people, each with what would determine it.
@@ -207,7 +207,7 @@ impl Report {
             Some(if rhs_norm > 0.0 { residual_norm / rhs_norm } else { residual_norm });
         let accuracy = engine.accuracy();
         self.error_bound = Some(Bound::of(accuracy.error_bound));
-        self.certainty = accuracy.certainty;
+        self.certainty.clone_from(&accuracy.certainty);
         self.parts =
             accuracy.undetermined.iter().map(|part| (part.to_string(), part.way_out())).collect();
         self.undetermined = accuracy.undetermined;
@@ -322,7 +322,7 @@ impl Report {
                 format!("every entry of x is within {absolute:.2e} of the solution: {kind}");
             line("error bound", &bound);
         }
-        if let Some(certainty) = self.certainty {
+        if let Some(certainty) = &self.certainty {
             line("accuracy", certainty);
         }
         if let Some(seconds) = &self.seconds {

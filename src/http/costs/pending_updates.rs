@@ -96,7 +96,7 @@ impl PendingUpdates {
     pub fn push(&mut self, line: Option<u64>, read: ReadUpdate) {
         let number = self.taken + self.slots.len() as u64;
         let (receipt, weight, answer) = match read {
-            Ok(CostUpdate { session, delta, source, receipt }) => {
+            Ok(CostUpdate { session, delta, source, reach, receipt }) => {
                 let weight = delta.len();
                 let queue = self.queues.entry(session).or_default();
                 match (queue.updates.is_empty(), queue.is_out) {
@@ -104,7 +104,7 @@ impl PendingUpdates {
                     (true, false) => self.ready.push_back(session),
                     (false, _) => {}
                 }
-                queue.updates.push(SourcedDelta { delta, source });
+                queue.updates.push(SourcedDelta { delta, source, reach });
                 queue.numbers.push(number);
                 (receipt, weight, None)
             }
@@ -189,7 +189,12 @@ impl PendingUpdates {
             Err(_) => (vec![], None),
         };
         if let Some(closed) = unavailable
-            && !matches!(closed, CostsUnavailable::TooManyPending { .. })
+            && !matches!(
+                closed,
+                CostsUnavailable::TooManyPending { .. }
+                    | CostsUnavailable::Unreachable(_)
+                    | CostsUnavailable::Unsettled
+            )
         {
             self.closed.get_or_insert_with(|| closed.into());
         }
@@ -278,6 +283,14 @@ fn answer(
         }
         Some(CostVerdict::TooOld(forgotten)) => refused(receipt.too_old(forgotten)),
         Some(CostVerdict::TooManyIds) => refused(receipt.too_many_ids()),
+        Some(CostVerdict::OutcomeUnknown) => refused(Problem {
+            detail: "the answer of the session's server was lost: the update may have counted"
+                .to_owned(),
+            ..CostsUnavailable::Unsettled.into()
+        }),
+        Some(CostVerdict::Elsewhere(session, owner)) => {
+            refused(CostsUnavailable::Elsewhere(session, owner).into())
+        }
         None => refused(Problem::new(
             ProblemKind::Internal,
             "the session gave no verdict on this update",

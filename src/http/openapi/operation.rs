@@ -7,13 +7,14 @@ use crate::protocol::problem::ProblemKind;
 use crate::protocol::schema::reference;
 
 /// Problems that any request may have: some are the client's, the others are the server's.
-const ALWAYS: [ProblemKind; 6] = [
+const ALWAYS: [ProblemKind; 7] = [
     ProblemKind::HttpsRequired,
     ProblemKind::UnknownHost,
     ProblemKind::Internal,
     ProblemKind::Draining,
     ProblemKind::StoreUnavailable,
     ProblemKind::SessionElsewhere,
+    ProblemKind::OwnerUnreachable,
 ];
 
 /// An operation that is being described.

@@ -9,7 +9,7 @@ use rand::RngExt;
 use tokio::sync::oneshot;
 
 use crate::ids::SessionId;
-use crate::node::messages::OpenSession;
+use crate::node::messages::{NotOpened, OpenSession};
 use crate::node::session_directory::{Entry, SessionDirectory};
 use crate::policy::admission::{self, Admission, Overload};
 use crate::runtime::event::Event;
@@ -25,7 +25,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// is announced, the best state, a change of `x` under way.
 const SESSION_VECTORS: u64 = 4;
 
-type Opened = Result<SessionId, OpenRefused>;
+type Opened = Result<SessionId, NotOpened>;
 
 /// Those that wait, in the order in which they came.
 #[derive(Default)]
@@ -67,14 +67,14 @@ impl SessionDirectory {
         }
     }
 
-    fn refuse(&mut self, refused: OpenRefused) -> Opened {
+    fn refuse(&mut self, refused: OpenRefused, open: Box<OpenSession>) -> Opened {
         self.refusals += 1;
         let reason = match refused {
             OpenRefused::Overloaded(_) => "overloaded",
             OpenRefused::Draining => "draining",
         };
         self.environment.recorder.record(Event::SessionRefused { reason });
-        Err(refused)
+        Err(NotOpened { refused, open: Some(open) })
     }
 
     fn open(&mut self, open: OpenSession) -> SessionId {
@@ -133,7 +133,7 @@ impl SessionDirectory {
                     self.openings_waiting.waiting.push_front(waiting);
                     return;
                 }
-                Entrance::Refused(refused) => self.refuse(refused),
+                Entrance::Refused(refused) => self.refuse(refused, waiting.open),
             };
             // Who has gone by now has a session that ends when nobody listens, or its longest time is over.
             let _ = waiting.asker.send(opened);
@@ -164,7 +164,7 @@ impl SessionDirectory {
         };
         let Some(waiting) = waiting.remove(at) else { return };
         let refused = self.out_of_room(waiting.open.engine.memory_bytes());
-        let _ = waiting.asker.send(self.refuse(refused));
+        let _ = waiting.asker.send(self.refuse(refused, waiting.open));
         self.settle_openings();
     }
 
@@ -187,13 +187,14 @@ impl Handler<OpenSession> for SessionDirectory {
             Entrance::Open => Ok(self.open(open)),
             Entrance::Soon if self.openings_waiting.waiting.len() < WAITING_MAX => {
                 let answer = self.hold_back(open, ctx);
-                return Box::pin(async move { answer.await.unwrap_or(Err(OpenRefused::Draining)) });
+                let stopped = NotOpened { refused: OpenRefused::Draining, open: None };
+                return Box::pin(async move { answer.await.unwrap_or(Err(stopped)) });
             }
             Entrance::Soon => {
                 let refused = self.out_of_room(needed_bytes);
-                self.refuse(refused)
+                self.refuse(refused, Box::new(open))
             }
-            Entrance::Refused(refused) => self.refuse(refused),
+            Entrance::Refused(refused) => self.refuse(refused, Box::new(open)),
         };
         Box::pin(std::future::ready(opened))
     }

@@ -2,6 +2,7 @@
 //! time that JSON takes.
 
 use crate::ids::{SessionId, UpdateSource};
+use crate::protocol::costs::update::Reach;
 use crate::protocol::costs::{CostUpdate, EDITS_MAX, Receipt};
 use crate::protocol::json::{Fault, Faults};
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -52,7 +53,7 @@ impl CostUpdate {
         }
         let key = source.as_ref().map(|source| source.key.clone());
         let receipt = Receipt { key, additions, ..Receipt::default() };
-        Ok(Self { session, delta, source, receipt })
+        Ok(Self { session, delta, source, reach: Reach::Owner, receipt })
     }
 }
 

@@ -32,7 +32,18 @@ pub struct CostUpdate {
     pub delta: CostDelta,
     /// `None` where the update is not numbered: sent twice, it counts twice.
     pub source: Option<UpdateSource>,
+    pub reach: Reach,
     pub receipt: Receipt,
+}
+
+/// How far an update may travel.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Reach {
+    /// To the node that has its session, which is one hop at most.
+    #[default]
+    Owner,
+    /// Its `propagation_depth` is 0.
+    ThisNode,
 }
 
 impl CostUpdate {
@@ -71,6 +82,7 @@ struct Members {
     id: Option<String>,
     /// By the sender's clock; microseconds.
     sent_at: Option<i64>,
+    reach: Reach,
     warnings: Vec<Warning>,
 }
 
@@ -109,8 +121,11 @@ impl Members {
                     });
                 }
             }
-            // Hops that it may still travel: a node alone has nobody to pass it on to.
-            "propagation_depth" => drop(reader.integer(0..=u64::from(u32::MAX))?),
+            "propagation_depth" => {
+                if reader.integer(0..=u64::from(u32::MAX))? == Some(0) {
+                    self.reach = Reach::ThisNode;
+                }
+            }
             "computation_confidence" => {
                 self.warnings.push(not_acted_on(reader));
                 let confidence = reader.number()?;
@@ -190,7 +205,7 @@ impl Members {
         // Numbers are in order without a clock.
         let sent_at = self.sent_at.filter(|_| matches!(key, Some(UpdateKey::Id(_))));
         let source = node.zip(key).map(|(node, key)| UpdateSource { node, key, sent_at });
-        Ok(CostUpdate { session, delta: edits.into_delta(), source, receipt })
+        Ok(CostUpdate { session, delta: edits.into_delta(), source, reach: self.reach, receipt })
     }
 }
 

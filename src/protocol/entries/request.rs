@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::SessionId;
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
 use crate::protocol::matrix::{MatrixPlaces, MatrixRequest, read_matrix, unknown_member};
@@ -36,7 +38,7 @@ pub(super) const MEMBERS: [&str; 11] = [
 ];
 
 /// How entries are to be found.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct EntriesOptions {
     pub inquiry: InquiryOptions,
     /// Looked at between steps and every few thousand entries; a factorisation is not broken off.

@@ -1,11 +1,13 @@
 //! The closed set of problem types, with their titles, statuses and explanations. How one is written is
 //! decided in `problem`.
 
+use serde::{Deserialize, Serialize};
+
 use crate::solver::live::LiveStop;
 use crate::solver::outcome::StopReason;
 
 /// The kind of a problem: last segment of its `type`, title, status.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ProblemKind {
     MalformedBody,
     InvalidRequest,
@@ -46,6 +48,7 @@ pub enum ProblemKind {
     StoreUnavailable,
     OutcomeUnknown,
     SessionElsewhere,
+    OwnerUnreachable,
     Internal,
     // Why a solve stopped; these stand in streams.
     IterationLimit,
@@ -61,7 +64,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 50] = [
+    pub const ALL: [Self; 51] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -101,6 +104,7 @@ impl ProblemKind {
         Self::StoreUnavailable,
         Self::OutcomeUnknown,
         Self::SessionElsewhere,
+        Self::OwnerUnreachable,
         Self::Internal,
         Self::IterationLimit,
         Self::Breakdown,
@@ -419,17 +423,25 @@ impl ProblemKind {
                 "outcome-unknown",
                 503,
                 "Nobody knows yet whether the update counts",
-                "It reached the session, but the store did not answer, and another server may go on with the \
-                 session without it. Send it again under the same `sequence` or `update_id`: it then counts \
-                 once, wherever the session is. Without either it could count twice.",
+                "The store or the server of the session did not answer in time. Send the update again under the \
+                 same `sequence` or `update_id`: it then counts once, wherever the session is. Without either it \
+                 could count twice.",
             ),
             Self::SessionElsewhere => (
                 "session-elsewhere",
                 421,
                 "Another server has the session",
-                "Servers that share a store take over each other's sessions, and each is at one of them. `owner` \
-                 is the address of that server: send the request there. If it does not answer, ask this one \
-                 again, which takes the session up as soon as the other is known to be gone.",
+                "Servers pass requests on to each other, but not this one: it is an update with `propagation_depth` \
+                 0, its answer is longer than 1 GiB, or the other server is too old for that. `owner` is the address \
+                 of that server: send the request there.",
+            ),
+            Self::OwnerUnreachable => (
+                "owner-unreachable",
+                503,
+                "The server of the session cannot be reached",
+                "The server that `owner` names holds its lease, but does not answer this one. No update was applied. \
+                 Try again, or at another server. If it lasts, see that the servers reach each other at the \
+                 addresses in `GET /api/v1/swarm`.",
             ),
             Self::Internal => (
                 "internal-error",

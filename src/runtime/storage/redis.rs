@@ -18,13 +18,13 @@ mod connection;
 mod member;
 
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use ::redis::{Cmd, Value, cmd};
 
-use crate::ids::SessionId;
+use crate::ids::{PublicKey, SessionId};
 use crate::runtime::storage::{
     KeptSession, NodeAddress, Peer, Renewal, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
     all_unkept,
@@ -273,8 +273,6 @@ impl RedisStorage {
         Ok(match lease {
             // It has missed a renewal: it is gone, or will have its lease again at once.
             Some(lease) if left < lease.lease_ms as i64 / 2 => Some(TakenUp::NotYet),
-            // Its process has just ended, and no client is to be sent there.
-            Some(_) if is_refused(owner.address) => Some(TakenUp::NotYet),
             Some(Lease { is_encrypted, .. }) => {
                 Some(TakenUp::Elsewhere(NodeAddress { socket: owner.address, is_encrypted }))
             }
@@ -494,10 +492,10 @@ impl Storage for RedisStorage {
         let before = read::<Option<Vec<u8>>>(before)?.as_deref().and_then(Lease::parse);
         let was_held = before.is_some_and(|lease| lease.run == self.member.run);
         let others = self.leases()?.into_iter().filter_map(|(socket, lease, left)| {
-            let Lease { host, sessions, is_encrypted, .. } = lease?;
+            let Lease { host, sessions, is_encrypted, key, .. } = lease?;
             let address = NodeAddress { socket, is_encrypted };
             let lease_left = Duration::from_millis(left.max(0) as u64);
-            Some(Peer { address, host, sessions, lease_left })
+            Some(Peer { address, host, sessions, lease_left, key })
         });
         let is_anew = self.link.was_opened() || !was_held;
         let own = Peer {
@@ -508,8 +506,17 @@ impl Storage for RedisStorage {
             host: self.member.host.clone(),
             sessions: self.held.len(),
             lease_left: self.member.lease,
+            key: Some(self.member.key),
         };
         Ok(Renewal { own, others: others.collect(), is_anew })
+    }
+
+    fn revoke_lease(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageFault> {
+        if lease_at(&mut self.link, address)?.is_some_and(|lease| lease.key == Some(key)) {
+            // A new run that has come in between finds its lease gone, and looks at its sessions again.
+            self.link.ask_one(cmd("DEL").arg(lease_of(address)))?;
+        }
+        Ok(())
     }
 
     fn review(&mut self) -> Result<Unkept, StorageFault> {
@@ -613,6 +620,11 @@ fn lease_of(address: SocketAddr) -> String {
     format!("weir:node:{address}")
 }
 
+fn lease_at(link: &mut Link, address: SocketAddr) -> Result<Option<Lease>, StorageFault> {
+    let lease: Option<Vec<u8>> = read(link.ask_one(cmd("GET").arg(lease_of(address)))?)?;
+    Ok(lease.as_deref().and_then(Lease::parse))
+}
+
 fn sessions_of(address: SocketAddr) -> String {
     format!("weir:of:{address}")
 }
@@ -656,10 +668,7 @@ fn contents(entries: Entries) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
 /// Refuses to start where another node answers at this one's address. A lease that is left of a node which was killed
 /// answers nothing.
 fn refuse_double(link: &mut Link, member: &Member) -> Result<(), StorageFault> {
-    let mut lease = cmd("GET");
-    lease.arg(lease_of(member.address));
-    let lease: Option<Vec<u8>> = read(link.ask_one(&lease)?)?;
-    let Some(lease) = lease.as_deref().and_then(Lease::parse) else { return Ok(()) };
+    let Some(lease) = lease_at(link, member.address)? else { return Ok(()) };
     if !answers(member.address) {
         return Ok(());
     }
@@ -667,12 +676,6 @@ fn refuse_double(link: &mut Link, member: &Member) -> Result<(), StorageFault> {
         "another node, on {}, answers at {}: name this one's own address with --advertise",
         lease.host, member.address
     )))
-}
-
-/// Whether nobody listens at an address of a machine that answers.
-fn is_refused(address: SocketAddr) -> bool {
-    let connected = TcpStream::connect_timeout(&address, GREETING_LIMIT / 5);
-    connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
 /// Whether a server is heard of at an address within a moment.

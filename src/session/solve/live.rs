@@ -185,7 +185,7 @@ impl LiveSolve {
         updates: Option<&mut Vec<UpdateRecord>>,
         now: Moment,
     ) -> CostVerdict {
-        let SourcedDelta { delta, source } = update;
+        let SourcedDelta { delta, source, reach: _ } = update;
         let known = source.as_ref().map(|source| self.accepted.recall(source, &delta));
         let now = now.since(Moment::default());
         match known.unwrap_or(Acquaintance::New) {

@@ -4,10 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::{SessionId, SystemVersion, UpdateSource};
 use crate::policy::idempotence::Forgotten;
 use crate::policy::scheduling::{Lane, QueueLength};
+use crate::protocol::costs::Reach;
 use crate::runtime::moment::Moment;
+use crate::runtime::storage::NodeAddress;
 use crate::session::question::Question;
 use crate::session::solve::Solve;
 use crate::solver::correction::Correction;
@@ -44,15 +48,24 @@ pub struct QuantumInput {
 }
 
 /// A change of costs and who sent it.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SourcedDelta {
     pub delta: CostDelta,
     /// Without one nothing tells a repetition from a second change.
     pub source: Option<UpdateSource>,
+    #[serde(skip)]
+    pub reach: Reach,
+}
+
+impl SourcedDelta {
+    /// One that may travel to the node of its session.
+    pub fn new(delta: CostDelta, source: Option<UpdateSource>) -> Self {
+        Self { delta, source, reach: Reach::Owner }
+    }
 }
 
 /// What became of one change.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum CostVerdict {
     /// It counts from this version on.
     Accepted { system_version: SystemVersion },
@@ -67,6 +80,10 @@ pub enum CostVerdict {
     TooOld(Forgotten),
     /// Its id could not be remembered, so that it might count twice. Nothing of it was applied.
     TooManyIds,
+    /// It was passed on to another node, whose answer was lost. It may have counted.
+    OutcomeUnknown,
+    /// It may not travel, and its session is at this node. Nothing of it was applied.
+    Elsewhere(SessionId, NodeAddress),
 }
 
 /// What a quantum is to write down so that it can be kept.

@@ -88,7 +88,7 @@ impl State {
     }
 
     pub(super) fn end(&mut self, reason: EndReason) {
-        self.end_because(reason, sentence(reason));
+        self.end_because(reason, reason.sentence());
     }
 
     fn end_because(&mut self, reason: EndReason, detail: String) {
@@ -239,32 +239,4 @@ fn end_reason(stop: &StopReason) -> EndReason {
         StopReason::OutOfMemoryBudget { .. } => EndReason::MemoryBudget,
         StopReason::Corrupted { .. } => EndReason::Corrupted,
     }
-}
-
-/// Ends that a limit or a client brings about, in a sentence.
-fn sentence(reason: EndReason) -> String {
-    let text = match reason {
-        EndReason::TimeBudget => "the time budget is spent",
-        EndReason::Expired => "the session reached its longest duration",
-        EndReason::Idle => "nobody has wanted anything of the session for too long",
-        EndReason::Parked => "the session was moved to the store, and goes on when it is wanted",
-        EndReason::Moved => "another node goes on with the session: come back by any of them",
-        EndReason::Deleted => "the session was deleted",
-        EndReason::ListenerGone => "nobody listens any more",
-        EndReason::AccessEnded => "the listener may no longer follow the session",
-        EndReason::MemoryBudget => "the node has no memory left for what the solve needs",
-        EndReason::Draining => "the node is shutting down",
-        EndReason::InternalError => "a solver worker failed",
-        EndReason::Converged
-        | EndReason::MaxIterations
-        | EndReason::Breakdown
-        | EndReason::Indefinite
-        | EndReason::Diverged
-        | EndReason::Stagnated
-        | EndReason::Singular
-        | EndReason::PrecisionLimit
-        | EndReason::UnsuitedPreconditioner
-        | EndReason::Corrupted => "the solve ended",
-    };
-    text.to_owned()
 }

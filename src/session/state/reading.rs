@@ -191,7 +191,7 @@ impl State {
             Life::Ended { reason: EndReason::Parked | EndReason::Moved, .. } => {
                 (SessionState::Parked, None)
             }
-            Life::Ended { reason, .. } => (SessionState::Ended, Some(reason.as_str())),
+            Life::Ended { reason, .. } => (SessionState::Ended, Some(*reason)),
         };
         SessionStatus {
             session_id: self.id,
@@ -202,6 +202,7 @@ impl State {
             settled: settled_version >= Some(system_version),
             settled_version,
             obstacle: self.obstacle().cloned(),
+            owner: None,
             outdated_ms: None,
             durability: self.log.durability().filter(|_| state != SessionState::Ended),
             sequence: self.told.sequence,
@@ -209,8 +210,8 @@ impl State {
             elapsed_ms: milliseconds(self.uptime()),
             unknowns: self.summary.unknowns,
             nonzeros: self.summary.nonzeros,
-            method: self.summary.method.as_str(),
-            preconditioner: self.summary.preconditioner.as_str(),
+            method: self.summary.method,
+            preconditioner: self.summary.preconditioner,
             iteration: self.progress.iteration,
             residual_norm,
             relative_residual: residual_norm.map(|norm| self.summary.relative(norm)),

@@ -209,7 +209,7 @@ impl Session {
 fn cost(row: usize) -> SourcedDelta {
     let mut delta = CostDelta::default();
     delta.edit_rhs(row, Change::Add(1.0), None);
-    SourcedDelta { delta, source: None }
+    SourcedDelta::new(delta, None)
 }
 
 fn grid(side: usize) -> LinearSystem {
@@ -221,7 +221,7 @@ fn a_session_whose_solve_was_lost_holds_no_memory() {
     let session = Session::of(grid(4), true);
     let ended = session.ended.as_ref().expect("it has ended");
     assert_eq!((ended.memory_bytes, ended.is_released), (0, true));
-    assert_eq!(session.state.status().end_reason, Some("internal_error"));
+    assert_eq!(session.state.status().end_reason, Some(EndReason::InternalError));
 }
 
 #[test]
@@ -304,7 +304,7 @@ fn drawn_changes(draws: &mut ChaCha8Rng) -> Vec<SourcedDelta> {
         }
         let key = UpdateKey::Sequence(draws.random_range(0..60));
         let source = UpdateSource { node: "a".to_owned(), key, sent_at: None };
-        SourcedDelta { delta, source: draws.random_bool(0.7).then_some(source) }
+        SourcedDelta::new(delta, draws.random_bool(0.7).then_some(source))
     };
     (0..draws.random_range(1..4)).map(|_| change(draws)).collect()
 }

@@ -4,11 +4,11 @@
 use super::pass::Findings;
 use super::{Entry, HMatrixProof, SYMMETRY_ROUNDING, Symmetry};
 use crate::solver::system::Rows;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// What is known about `xᵀ A x > 0`.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum Definiteness {
     /// `A` is not symmetric (see [`super::Symmetry`]), not even up to rounding.

@@ -8,11 +8,11 @@
 //! nonzeros, to one with `>` (Shivakumar and Chew 1974; Azimzadeh, Math. Comp. 2019). Each of the three
 //! makes `A` a nonsingular H-matrix.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// How dominant the diagonal is, strongest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DominanceKind {
     Strict,
@@ -23,7 +23,7 @@ pub enum DominanceKind {
 }
 
 /// Dominance over all rows, or over all columns.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Dominance {
     pub kind: DominanceKind,
     /// Smallest `g_i = |a_ii| − Σ_{j≠i} |a_ij|`. When positive and taken over rows, every `x` has
@@ -45,7 +45,7 @@ pub struct Dominance {
 }
 
 /// A line whose diagonal is smaller than what else it holds.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Violation {
     pub line: usize,
     pub diagonal: f64,

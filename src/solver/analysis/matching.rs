@@ -5,7 +5,7 @@
 //! the diagonal for most systems, and stopped at a multiple of nnz.
 
 use crate::solver::system::Rows;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Entries looked at, per stored entry, before the search gives up.
@@ -13,7 +13,7 @@ const EFFORT_PER_ENTRY: usize = 50;
 const NONE: u32 = u32::MAX;
 
 /// How many rows can be matched with columns.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum StructuralRank {
     Full,

@@ -4,11 +4,11 @@
 
 use super::{Analysis, Definiteness, HMatrixProof, StructuralRank};
 use crate::solver::options::MethodName;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// What is known in advance about a method on a system.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = ProspectVerdict)]
 pub enum Verdict {
@@ -22,17 +22,12 @@ pub enum Verdict {
 }
 
 /// The verdict on one method.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Prospect {
-    #[serde(serialize_with = "method_name")]
     pub method: MethodName,
     pub verdict: Verdict,
     /// A sentence for people that names the evidence.
     pub reason: String,
-}
-
-fn method_name<S: Serializer>(method: &MethodName, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(method.as_str())
 }
 
 /// One prospect for each method, in the order of [`MethodName::ALL`].

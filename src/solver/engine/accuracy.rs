@@ -53,7 +53,7 @@ impl Engine {
         let certainty = Accuracy::certainty(error, sensitivity);
         Accuracy {
             error_bound,
-            certainty: certainty.filter(|_| self.inconsistency().is_none()),
+            certainty: certainty.filter(|_| self.inconsistency().is_none()).map(str::to_owned),
             undetermined: self.undetermined().to_vec(),
             undetermined_more: self.undetermined_more,
         }

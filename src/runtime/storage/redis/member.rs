@@ -6,6 +6,8 @@ use std::time::Duration;
 use ::redis::{Client, ConnectionAddr};
 use serde::{Deserialize, Serialize};
 
+use crate::ids::PublicKey;
+
 /// How a node presents itself to the others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
@@ -19,6 +21,8 @@ pub struct Member {
     pub run: u64,
     /// The node counts as gone when it has not renewed its lease for so long.
     pub lease: Duration,
+    /// By which the others know it when they connect.
+    pub key: PublicKey,
 }
 
 /// What stands under the key of a node. Members that a later version adds are passed over.
@@ -30,6 +34,7 @@ pub struct Lease {
     pub lease_ms: u64,
     #[serde(default)]
     pub is_encrypted: bool,
+    pub key: Option<PublicKey>,
 }
 
 /// Who writes a session: an address and a run.
@@ -66,7 +71,7 @@ impl Member {
     pub fn lease(&self, sessions: usize) -> String {
         let lease_ms = self.lease.as_millis() as u64;
         let (run, host, is_encrypted) = (self.run, self.host.clone(), self.is_encrypted);
-        let lease = Lease { run, host, sessions, lease_ms, is_encrypted };
+        let lease = Lease { run, host, sessions, lease_ms, is_encrypted, key: Some(self.key) };
         serde_json::to_string(&lease).expect("it has names and numbers alone")
     }
 

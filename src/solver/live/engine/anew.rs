@@ -202,7 +202,7 @@ impl LiveEngine {
             (BoundKind::None, None) => Accuracy::of_bound(error_bound),
             (_, None) => {
                 let error = error_bound.relative.unwrap_or(f64::INFINITY);
-                let certainty = Accuracy::certainty(error, 0.0);
+                let certainty = Accuracy::certainty(error, 0.0).map(str::to_owned);
                 Accuracy { certainty, ..Accuracy::of_bound(error_bound) }
             }
         }

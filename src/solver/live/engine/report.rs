@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::solver::live::delta::EditFault;
@@ -11,8 +12,10 @@ use crate::solver::outcome::{Preparation, Refusal, StopReason, Work};
 use crate::solver::updatable_factor::PathRefusal;
 
 /// Who works changes into `x`. All share `(x, r)`, so changing costs nothing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, ToSchema)]
-#[schema(rename_all = "snake_case")]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+)]
+#[serde(rename_all = "snake_case")]
 pub enum EngineName {
     /// Residual push, and ordered sweeps where many rows are to be relaxed.
     Relaxation,

@@ -2,6 +2,7 @@
 //! solve of the whole system elsewhere and where pushes do not get there in their budget. Owns that choice;
 //! the solve and its bounds stand in `solved`.
 
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::solver::accuracy;
@@ -18,7 +19,7 @@ use crate::solver::proof::search::relative_gap_min;
 use crate::solver::system::LinearSystem;
 
 /// What an answer must be, and what everything together may take.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct InquiryOptions {
     pub accuracy: Accuracy,
     /// The probability with which a bound may fail; 0 asks for proofs.
@@ -33,8 +34,9 @@ pub struct InquiryOptions {
 }
 
 /// What is known of an error.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ToSchema)]
-#[schema(rename_all = "snake_case", as = EntryBoundKind)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = EntryBoundKind)]
 pub enum BoundKind {
     /// Every rounding is counted: it cannot fail.
     Proven,
@@ -68,8 +70,8 @@ impl BoundKind {
 }
 
 /// A way to an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ToSchema)]
-#[schema(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum EntryMethod {
     /// What is known already suffices.
     Read,
@@ -96,7 +98,7 @@ impl EntryMethod {
 }
 
 /// One entry, as far as it is known.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct EntryAnswer {
     pub entry: usize,
     /// None where the search ended before anything was known.

@@ -22,6 +22,7 @@ pub use inquiry::{
 pub use push::PushSpace;
 pub use source::{EntrySource, Known, Stored};
 
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::solver::proof::witness::Witness;
@@ -61,8 +62,8 @@ pub struct EntryEstimate {
 }
 
 /// How an estimate ended. The bound is true in every case.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ToSchema)]
-#[schema(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum EntryEnd {
     /// The bound is at most the accuracy asked for.
     Reached,

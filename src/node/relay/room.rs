@@ -1,0 +1,147 @@
+//! Has a session for which this node has no room opened, or taken up, by the node that has most.
+
+use std::cmp::Reverse;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use crate::ids::SessionId;
+use crate::node::messages::{NotOpened, OpenSession, Release};
+use crate::node::relay::streams::Source;
+use crate::node::relay::{Failure, Relay};
+use crate::node::{NewSession, Node, Opened};
+use crate::policy::admission::Overload;
+use crate::protocol::record::{Checkpoint, SessionRecord};
+use crate::protocol::warning::Warning;
+use crate::runtime::storage::{Contact, NodeAddress, Peer};
+use crate::session::messages::OpenRefused;
+use crate::session::opening::PreparedSession;
+use crate::solver::analysis::Analysis;
+use crate::solver::system::LinearSystem;
+use crate::stream::frame_channel::ClientSocket;
+use crate::swarm::message::{Answer, Subscription, Task};
+use crate::swarm::node_error::NodeError;
+
+impl Node {
+    /// Has another node open what this one has refused. What was relayed is not relayed again.
+    ///
+    /// # Errors
+    /// The refusal of this node, if no other one has room.
+    pub(in crate::node) async fn open_elsewhere(
+        &self,
+        not_opened: NotOpened,
+    ) -> Result<SessionId, NodeError> {
+        let NotOpened { refused, open } = not_opened;
+        let (Some(relay), OpenRefused::Overloaded(overload), Some(open), 0) =
+            (&self.parts.relay, refused, open, self.hops)
+        else {
+            return Err(refused.into());
+        };
+        let OpenSession { tenant, mut engine, stream, warnings, listener, checkpoint, .. } = *open;
+        let peers = self.peers_with_room(relay, overload, engine.memory_bytes()).await;
+        if peers.is_empty() {
+            return Err(refused.into());
+        }
+        let (is_attached, opened_at) = (listener.is_some(), relay.clock().wall());
+        let write = move || {
+            let checkpoint = checkpoint.map_or_else(|| Checkpoint::of(&mut engine), |it| *it);
+            let (session, options) = (SessionId::from_bits(0), engine.options().clone());
+            SessionRecord { session, tenant, opened_at, is_attached, options, stream, checkpoint }
+                .to_bytes()
+        };
+        let record = self.parts.environment.aside(write).await.map_err(|_| NodeError::Stopped)?;
+        for peer in peers {
+            let task = Task::Open { record: record.clone(), warnings: warnings.clone() };
+            match self.call(relay, peer, task).await {
+                Ok((Answer::Session(session), call)) => {
+                    relay.remember_owner(session, peer);
+                    if let Some(listener) = listener {
+                        let subscription = Subscription {
+                            session,
+                            include_solution: stream.include_solution,
+                            from: None,
+                        };
+                        self.attach(Source::Peer(call), subscription, listener).await?;
+                    }
+                    return Ok(session);
+                }
+                // It may be open there, and is not to be opened twice without its client knowing.
+                Ok(_) | Err(Failure::Unanswered(_)) => {
+                    return Err(NodeError::Unreachable { owner: peer.address });
+                }
+                Err(Failure::Here(_) | Failure::There(..) | Failure::NotSent(..)) => {}
+            }
+        }
+        Err(refused.into())
+    }
+
+    /// Opens what another node has no room for.
+    pub(super) async fn open_for_peer(
+        &self,
+        record: Vec<u8>,
+        warnings: Vec<Warning>,
+    ) -> Result<Opened, NodeError> {
+        let prepared = self.parts.environment.aside(move || prepare(&record, warnings)).await;
+        self.admit(prepared.ok().flatten().ok_or(NodeError::NotRelayed)?).await
+    }
+
+    /// Lets go of a session that was taken up and has no room here, if another node has. Tells which one that is.
+    pub(in crate::node) async fn hand_on(
+        &self,
+        session: SessionId,
+        not_opened: NotOpened,
+    ) -> Option<NodeAddress> {
+        let (relay, needed_bytes) =
+            (self.parts.relay.as_ref()?, not_opened.open?.engine.memory_bytes());
+        let OpenRefused::Overloaded(overload) = not_opened.refused else { return None };
+        let peer = *self.peers_with_room(relay, overload, needed_bytes).await.first()?;
+        relay.store.address.send(Release(session)).await.ok()?;
+        // If that fails, whoever is asked for the session next takes it up.
+        relay
+            .clock()
+            .within(relay.endpoint.lease, self.ask_peer(relay, peer, Task::Adopt(session)))
+            .await;
+        Some(peer.address)
+    }
+
+    /// The nodes that have room for a session. The first has most of what this node lacks.
+    async fn peers_with_room(
+        &self,
+        relay: &Relay,
+        overload: Overload,
+        needed_bytes: u64,
+    ) -> Vec<Contact> {
+        relay.refresh_peers().await;
+        let ask = async |peer| match self.ask_peer(relay, peer, Task::TellRoom).await {
+            Ok(Answer::Room(room)) if room.takes(needed_bytes) => Some((room, peer)),
+            Ok(_) | Err(_) => None,
+        };
+        let asked: FuturesUnordered<_> =
+            relay.others().iter().filter_map(Peer::contact).map(ask).collect();
+        let mut offers = asked.filter_map(std::future::ready);
+        let Some(first) = offers.next().await else { return vec![] };
+        // Once there is an offer, a silent node is not waited for.
+        let mut offers: Vec<_> =
+            offers.take_until(relay.clock().sleep(relay.endpoint.lease / 10)).collect().await;
+        offers.push(first);
+        offers.sort_by_key(|(room, peer)| (Reverse(room.rank(overload)), peer.address.socket));
+        offers.into_iter().map(|(_, peer)| peer).collect()
+    }
+}
+
+/// None only if the two nodes do not agree on what can be solved: the asker has prepared the same session.
+fn prepare(record: &[u8], warnings: Vec<Warning>) -> Option<NewSession> {
+    let record = SessionRecord::from_bytes(SessionId::from_bits(0), record).ok()?;
+    let SessionRecord { is_attached, options, stream, checkpoint, .. } = record;
+    let system = LinearSystem::new(checkpoint.matrix, checkpoint.rhs).ok()?;
+    let guess = Some(checkpoint.x).filter(|x| x.iter().any(|value| *value != 0.0));
+    let analysis = Analysis::of(&system);
+    let PreparedSession { engine, stream, .. } =
+        PreparedSession::of(system, analysis, guess, options, stream).ok()?;
+    Some(NewSession {
+        engine,
+        stream,
+        warnings,
+        listener: is_attached.then(ClientSocket::at_another_node),
+    })
+}

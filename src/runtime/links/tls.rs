@@ -1,0 +1,231 @@
+//! Links over TLS 1.3 with raw Ed25519 keys (RFC 7250), on the port where a node serves HTTP. ALPN tells them from
+//! clients.
+//!
+//! Each run of a node makes a key of its own, and shows the public half in its lease. The handshake proves that each side
+//! holds the key that it shows. Whether that is the right key is looked at afterwards, before anything is sent.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+use ring::rand::SystemRandom;
+use ring::signature::Ed25519KeyPair;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
+use rustls::crypto::ring::default_provider;
+use rustls::crypto::ring::sign::any_eddsa_type;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{AlwaysResolvesServerRawPublicKeys, ClientHello};
+use rustls::sign::CertifiedKey;
+use rustls::version::TLS13;
+use rustls::{
+    ClientConfig, CommonState, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible,
+    ServerConfig, SignatureScheme,
+};
+use tokio::net::TcpStream;
+use tokio_rustls::{StartHandshake, TlsConnector};
+
+use crate::ids::PublicKey;
+use crate::runtime::links::{ByteStream, Links};
+
+const ALPN: &[u8] = b"weir-link";
+/// What stands before an Ed25519 key in its `SubjectPublicKeyInfo` (RFC 8410 §4).
+const KEY_HEAD: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
+
+/// The key of this run of a node, and both sides of the handshakes that are made with it.
+#[derive(Debug)]
+pub struct TlsLinks {
+    key: PublicKey,
+    client: Arc<ClientConfig>,
+    server: Arc<ServerConfig>,
+}
+
+impl TlsLinks {
+    /// With a new key, whose private half never leaves the process.
+    pub fn generate() -> Self {
+        Self::showing(|own| own)
+    }
+
+    fn showing(shown: impl FnOnce(PublicKey) -> PublicKey) -> Self {
+        let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new())
+            .expect("the system has random numbers");
+        let private =
+            any_eddsa_type(&pair.as_ref().into()).expect("ring reads what it has written");
+        let key =
+            shown(private.public_key().and_then(|it| key_in(&it)).expect("it is an Ed25519 key"));
+        let own = Arc::new(CertifiedKey::new(vec![[KEY_HEAD, &key.0].concat().into()], private));
+        let provider = Arc::new(default_provider());
+        let verifier = Arc::new(HoldsItsKey(provider.signature_verification_algorithms));
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&[&TLS13])
+            .expect("ring has what TLS 1.3 needs")
+            .dangerous()
+            .with_custom_certificate_verifier(verifier.clone())
+            .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(
+                Arc::clone(&own),
+            )));
+        (client.alpn_protocols, client.resumption) = (vec![ALPN.to_vec()], Resumption::disabled());
+        let mut server = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])
+            .expect("ring has what TLS 1.3 needs")
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(own)));
+        (server.alpn_protocols, server.send_tls13_tickets) = (vec![ALPN.to_vec()], 0);
+        Self { key, client: Arc::new(client), server: Arc::new(server) }
+    }
+
+    pub fn key(&self) -> PublicKey {
+        self.key
+    }
+
+    /// Whether a handshake is begun by a node, and not by a client.
+    pub fn is_of_node(hello: &ClientHello<'_>) -> bool {
+        hello.alpn().is_some_and(|mut offered| offered.any(|name| name == ALPN))
+    }
+
+    /// Finishes the handshake of a node. Gives the key that it has proven to hold, which may be anybody's.
+    ///
+    /// # Errors
+    /// It proves no key, or has gone.
+    pub async fn accept(
+        &self,
+        begun: StartHandshake<impl ByteStream + 'static>,
+    ) -> io::Result<(Box<dyn ByteStream>, PublicKey)> {
+        let stream = begun.into_stream(Arc::clone(&self.server)).await?;
+        let key = key_of_peer(stream.get_ref().1)?;
+        Ok((Box::new(stream), key))
+    }
+}
+
+impl Links for TlsLinks {
+    fn connect(
+        &self,
+        address: SocketAddr,
+        key: PublicKey,
+    ) -> LocalBoxFuture<'static, io::Result<Box<dyn ByteStream>>> {
+        let connector = TlsConnector::from(Arc::clone(&self.client));
+        Box::pin(async move {
+            let socket = TcpStream::connect(address).await?;
+            socket.set_nodelay(true)?;
+            let stream = connector.connect(address.ip().into(), socket).await?;
+            match key_of_peer(stream.get_ref().1)? == key {
+                true => Ok(Box::new(stream) as _),
+                false => Err(io::Error::other("another node answers there")),
+            }
+        })
+    }
+}
+
+fn key_in(info: &[u8]) -> Option<PublicKey> {
+    info.strip_prefix(KEY_HEAD)?.try_into().ok().map(PublicKey)
+}
+
+fn key_of_peer(connection: &CommonState) -> io::Result<PublicKey> {
+    let shown = connection.peer_certificates().and_then(|shown| key_in(shown.first()?));
+    shown.ok_or_else(|| io::Error::other("the peer shows no Ed25519 key"))
+}
+
+/// Accepts any raw key with which the handshake is signed.
+#[derive(Debug)]
+struct HoldsItsKey(WebPkiSupportedAlgorithms);
+
+/// What the two traits of rustls have in common.
+macro_rules! check_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            Err(PeerIncompatible::Tls12NotOffered.into())
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            key: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls13_signature_with_raw_key(message, &key.as_ref().into(), signature, &self.0)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            vec![SignatureScheme::ED25519]
+        }
+
+        fn requires_raw_public_keys(&self) -> bool {
+            true
+        }
+    };
+}
+
+impl ServerCertVerifier for HoldsItsKey {
+    check_signatures!();
+
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+}
+
+impl ClientCertVerifier for HoldsItsKey {
+    check_signatures!();
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join;
+    use tokio::net::TcpListener;
+    use tokio_rustls::LazyConfigAcceptor;
+
+    use super::*;
+
+    /// Whether `asking` takes the other for the node of `expected`, and whom `asked` takes it for.
+    async fn meet(
+        asking: &TlsLinks,
+        asked: &TlsLinks,
+        expected: PublicKey,
+    ) -> (bool, Option<PublicKey>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let accepted = async {
+            let socket = listener.accept().await.unwrap().0;
+            asked.accept(LazyConfigAcceptor::new(Default::default(), socket).await?).await
+        };
+        let (connected, accepted) =
+            join(asking.connect(listener.local_addr().unwrap(), expected), accepted).await;
+        (connected.is_ok(), accepted.ok().map(|(_, key)| key))
+    }
+
+    #[tokio::test]
+    async fn only_the_holder_of_a_key_is_taken_for_its_node() {
+        let (one, other) = (TlsLinks::generate(), TlsLinks::generate());
+        let impostor = TlsLinks::showing(|_| other.key());
+        assert_eq!(meet(&one, &other, other.key()).await, (true, Some(one.key())));
+        assert!(!meet(&one, &TlsLinks::generate(), other.key()).await.0);
+        assert!(!meet(&one, &impostor, other.key()).await.0);
+        assert_eq!(meet(&impostor, &one, one.key()).await.1, None);
+    }
+}

@@ -1,0 +1,55 @@
+//! Where a listener stands in its stream, so that the stream can go on from there at another owner.
+
+use crate::ids::{FrameSequence, SessionId, SystemVersion};
+use crate::protocol::frame::{End, EndReason, Frame, FrameBody};
+use crate::protocol::timestamp::Timestamp;
+use crate::stream::outbound_queue::FrameBatch;
+
+/// What a listener has had.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Position {
+    /// The first frame that it has not had; none before it has had any.
+    pub next: Option<FrameSequence>,
+    system_version: SystemVersion,
+    iterations: u64,
+    flops: u64,
+    /// Of the last state: absolute and relative.
+    residual: Option<(f64, f64)>,
+}
+
+impl Position {
+    /// Of a listener that wants the frames from this one on.
+    pub fn before(next: Option<FrameSequence>) -> Self {
+        Self { next, ..Self::default() }
+    }
+
+    /// The listener has had these frames, too.
+    pub fn advance(&mut self, batch: &FrameBatch) {
+        let latest_first = || batch.0.iter().rev().flat_map(|it| it.frames().iter().rev());
+        if let Some(last) = latest_first().next() {
+            (self.next, self.system_version) = (Some(last.sequence.next()), last.system_version);
+        }
+        if let Some(update) = latest_first().find_map(|frame| frame.update()) {
+            (self.iterations, self.flops) = (update.iteration, update.performance.flops);
+            self.residual = Some((update.residual_norm, update.relative_residual));
+        }
+    }
+
+    /// An end for this listener alone. It has the number of the frame before it, so that he misses nothing when he comes
+    /// back.
+    pub fn end(self, session_id: SessionId, reason: EndReason, timestamp: Timestamp) -> Frame {
+        let Self { next, system_version, iterations, flops, residual } = self;
+        let (detail, (residual_norm, relative_residual)) = (reason.sentence(), residual.unzip());
+        let end = End {
+            reason,
+            detail,
+            iterations,
+            residual_norm,
+            relative_residual,
+            elapsed_ms: 0.0,
+            flops,
+        };
+        let sequence = FrameSequence(next.map_or(0, |next| next.0.saturating_sub(1)));
+        Frame { session_id, sequence, timestamp, system_version, body: FrameBody::End(end) }
+    }
+}
