@@ -4,6 +4,8 @@
 //! cargo bench --bench access
 //! ```
 
+mod harness;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -11,31 +13,24 @@ use std::process::{Child, Command, Stdio};
 use tempfile::NamedTempFile;
 use weir::protocol::access_file::KeyHash;
 
+use harness::process::{Process, ask};
+
 const TURNS: usize = 15;
 const REQUESTS: u32 = 10_000;
 const KEY: &str = "weir_a-key-for-this-bench-alone";
 
 /// Ends with its owner.
 struct Server {
-    child: Child,
+    process: Process,
     socket: TcpStream,
     session: String,
     /// It is read again where it is not what it was.
     _access: Option<NamedTempFile>,
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 impl Server {
     /// One that takes one key, or lets everybody in.
     fn start(key: Option<&str>) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-        command.args(["serve", "--port", "0", "--store", "none"]).stdout(Stdio::piped());
         let file = key.map(|key| {
             let file = NamedTempFile::new().expect("there is room");
             let hash = KeyHash::of(key);
@@ -44,18 +39,13 @@ impl Server {
                 .expect("there is room");
             file
         });
-        if let Some(file) = &file {
-            command.arg("--access").arg(file.path());
-        }
-        let mut child = command.spawn().expect("it starts");
-        let mut line = String::new();
-        let mut output = BufReader::new(child.stdout.take().expect("it is piped"));
-        output.read_line(&mut line).expect("it says where it listens");
-        let address = line.trim().rsplit('/').next().and_then(|address| address.parse().ok());
-        let socket = TcpStream::connect::<SocketAddr>(address.expect("it listens"));
-        let socket = socket.expect("it answers");
-        socket.set_nodelay(true).expect("it is open");
-        let mut server = Self { child, socket, session: String::new(), _access: file };
+        let mut arguments = vec!["--store", "none"];
+        arguments.extend(
+            file.iter().flat_map(|file| ["--access", file.path().to_str().expect("it is text")]),
+        );
+        let process = Process::weir(&arguments);
+        let socket = process.connect();
+        let mut server = Self { process, socket, session: String::new(), _access: file };
         let system = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}}"#;
         let opened = server.ask("POST /api/v1/sessions", system);
         let id = opened.split("\"session_id\":\"").nth(1).and_then(|rest| rest.split('"').next());
@@ -64,39 +54,17 @@ impl Server {
     }
 
     fn ask(&mut self, line: &str, body: &str) -> String {
-        let length = body.len();
-        let head = format!(
-            "{line} HTTP/1.1\r\nhost: 127.0.0.1\r\nauthorization: Bearer {KEY}\r\n\
-             content-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}"
-        );
-        self.socket.write_all(head.as_bytes()).expect("it listens");
-        let (mut answer, mut some) = (vec![], [0; 4_096]);
-        while !answer.trim_ascii_end().ends_with(b"}") {
-            let read = self.socket.read(&mut some).expect("it answers");
-            assert!(read > 0, "it has ended");
-            answer.extend(&some[..read]);
-        }
-        String::from_utf8(answer).expect("it is text")
-    }
-
-    /// Nanoseconds that its threads have worked.
-    fn worked(&self) -> f64 {
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
-        let of_task = |task: std::io::Result<std::fs::DirEntry>| {
-            let stat = std::fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
-            stat.split(' ').next()?.parse::<f64>().ok()
-        };
-        tasks.expect("it runs").filter_map(of_task).sum()
+        ask(&mut self.socket, line, &format!("authorization: Bearer {KEY}\r\n"), body)
     }
 
     /// Microseconds of work for one request.
     fn cost(&mut self, line: &str, body: &str) -> f64 {
-        let before = self.worked();
+        let before = self.process.worked();
         for _ in 0..REQUESTS {
             let answer = self.ask(line, body);
             assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
         }
-        (self.worked() - before) / 1e3 / f64::from(REQUESTS)
+        (self.process.worked() - before).as_secs_f64() * 1e6 / f64::from(REQUESTS)
     }
 }
 

@@ -5,6 +5,8 @@
 //! cargo bench --bench keeping -- PATH/TO/weir       and changes over HTTP, by turns with another build of weir
 //! ```
 
+mod harness;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -16,19 +18,11 @@ use weir::runtime::clock::Clock;
 use weir::runtime::storage::redis::{Member, RedisStorage};
 use weir::runtime::storage::{Storage, StorageWrite};
 
+use harness::process::{Process, ask};
+
 const TURNS: usize = 7;
 const APPENDS: u64 = 20_000;
 const CHANGES: u32 = 2_000;
-
-/// Ends with its owner.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 fn main() {
     appends();
@@ -45,15 +39,8 @@ fn median(mut values: Vec<f64>) -> f64 {
 
 /// The processor time of a Redis for each update that is kept, in microseconds.
 fn appends() {
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
-    let port = free.local_addr().expect("it is bound").port();
-    drop(free);
-    let mut command = Command::new("redis-server");
-    command.args(["--save", "", "--port", &port.to_string()]).stdout(Stdio::piped());
-    let mut redis = Running(command.spawn().expect("redis-server is installed"));
-    let output = BufReader::new(redis.0.stdout.take().expect("it is piped"));
-    output.lines().map_while(Result::ok).find(|line| line.contains("Ready to accept"));
-    let address = format!("redis://127.0.0.1:{port}");
+    let redis = Process::redis();
+    let address = format!("redis://{}", redis.address);
     let client = redis::Client::open(address.as_str()).expect("it is an address");
     let mut connection = client.get_connection().expect("it listens");
     let hour = Duration::from_secs(3_600);
@@ -128,39 +115,17 @@ fn change(weir: &Path, clock: &Clock) -> f64 {
     let folder = tempfile::tempdir().expect("there is room");
     let mut command = Command::new(weir);
     command.args(["serve", "--port", "0", "--durability", "sync", "--store"]).arg(folder.path());
-    let mut server = Running(command.stdout(Stdio::piped()).spawn().expect("it starts"));
-    let mut line = String::new();
-    let mut output = BufReader::new(server.0.stdout.take().expect("it is piped"));
-    output.read_line(&mut line).expect("it says where it listens");
-    let address = line.trim().rsplit('/').next().and_then(|address| address.parse().ok());
-    let mut socket =
-        TcpStream::connect::<SocketAddr>(address.expect("it listens")).expect("it answers");
-    socket.set_nodelay(true).expect("it is open");
+    let server = Process::of(&mut command);
+    let mut socket = server.connect();
     let system = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}}"#;
-    let opened = exchange(&mut socket, "/api/v1/sessions", system);
+    let opened = ask(&mut socket, "POST /api/v1/sessions", "", system);
     let id = opened.split("\"session_id\":\"").nth(1).and_then(|rest| rest.split('"').next());
-    let path = format!("/api/v1/sessions/{}/costs", id.expect("it is open"));
+    let line = format!("POST /api/v1/sessions/{}/costs", id.expect("it is open"));
     let update = r#"{"delta_costs": {"indices": [0], "values": [0.5]}}"#;
     let began = clock.now();
     for _ in 0..CHANGES {
-        let answer = exchange(&mut socket, &path, update);
+        let answer = ask(&mut socket, &line, "", update);
         assert!(answer.contains("\"kept\""), "{answer}");
     }
     clock.now().since(began).as_secs_f64()
-}
-
-fn exchange(socket: &mut TcpStream, path: &str, body: &str) -> String {
-    let length = body.len();
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n\r\n"
-    );
-    socket.write_all((head + body).as_bytes()).expect("it listens");
-    let mut answer = vec![];
-    let mut some = [0; 4_096];
-    while !answer.ends_with(b"}\n") && !answer.ends_with(b"}") {
-        let read = socket.read(&mut some).expect("it answers");
-        assert!(read > 0, "it has ended");
-        answer.extend(&some[..read]);
-    }
-    String::from_utf8(answer).expect("it is text")
 }

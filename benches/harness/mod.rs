@@ -6,6 +6,7 @@ pub mod changes;
 pub mod http;
 pub mod kept;
 pub mod places;
+pub mod process;
 pub mod product;
 pub mod session;
 pub mod single;

@@ -26,6 +26,8 @@ use weir::solver::assembly::assemble;
 use weir::solver::live::{Change, CostDelta, Edit};
 use weir::solver::matrix_market::{ReadLimits, read_matrix, read_rhs, write_matrix, write_vector};
 use weir::solver::system::{CsrMatrix, Rows};
+use weir::swarm::message::Message;
+use weir::swarm::pieces::PieceReader;
 
 /// Keeps a run within memory, and reaches the limits themselves.
 const LIMITS: ReadLimits = ReadLimits { order_max: 1 << 20, entries_max: 1 << 20 };
@@ -286,4 +288,24 @@ fn assert_round_trip(matrix: &CsrMatrix) {
     assert_eq!((one.pointers, one.indices), (other.pointers, other.indices));
     let bits = |values: &[f64]| values.iter().map(|value| value.to_bits()).collect::<Vec<_>>();
     assert_eq!(bits(one.values), bits(other.values));
+}
+
+/// What another node sends, as the bytes of a connection and as those of one message.
+pub fn link(bytes: &[u8]) -> bool {
+    const BYTES_MAX: usize = 1_000;
+    let (mut pieces, mut arrived) = (PieceReader::new(BYTES_MAX), bytes.into());
+    while let Ok(Some(message)) = pieces.next(&mut arrived) {
+        assert!(message.len() < bytes.len());
+        link_message(&message);
+    }
+    link_message(bytes)
+}
+
+fn link_message(bytes: &[u8]) -> bool {
+    let Ok(message) = Message::from_bytes(bytes) else { return false };
+    let written = message.to_bytes(usize::MAX).expect("what was read can be written");
+    let again = Message::from_bytes(&written).expect("what was written can be read");
+    assert_eq!(again.to_bytes(written.len()).as_ref(), Some(&written));
+    assert_eq!(again.to_bytes(written.len() - 1), None);
+    true
 }

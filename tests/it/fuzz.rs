@@ -154,3 +154,17 @@ fn no_bytes_break_the_door_for_callers() {
 fn no_bytes_break_the_reader_of_checks() {
     check("verify", invariants::verify);
 }
+
+#[test]
+fn no_bytes_break_the_reader_of_messages_between_nodes() {
+    check("link", invariants::link);
+}
+
+/// A change that fails here needs a new version of the messages, which still reads these.
+#[test]
+fn messages_between_nodes_are_read_and_written_as_they_were() {
+    for bytes in corpus("link") {
+        let message = weir::swarm::message::Message::from_bytes(&bytes).unwrap();
+        assert!(message.to_bytes(usize::MAX) == Some(bytes), "{message:?}");
+    }
+}

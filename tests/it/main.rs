@@ -15,6 +15,7 @@ mod http;
 mod keeping;
 mod kinds;
 mod layers;
+mod links;
 mod live;
 mod live_engine;
 mod live_sessions;

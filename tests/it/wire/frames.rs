@@ -25,6 +25,7 @@ use weir::solver::live::EngineName;
 use weir::solver::options::{MethodName, PreconditionerName};
 use weir::solver::probe::Probed;
 use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir::swarm::message::{Answer, CallId, Message};
 
 use crate::http::contract::check_frame;
 
@@ -361,5 +362,13 @@ fn an_event_carries_the_line_with_its_name_and_an_id_of_its_own() {
             std::str::from_utf8(&line).unwrap()
         );
         assert_eq!(event, expected);
+    }
+}
+
+#[test]
+fn every_frame_arrives_at_another_node_as_it_was() {
+    for body in bodies() {
+        let sent = Message::Reply(CallId(1), Ok(Answer::Frames(vec![Arc::new(frame(7, body))])));
+        assert_eq!(Message::from_bytes(&sent.to_bytes(usize::MAX).unwrap()), Ok(sent));
     }
 }

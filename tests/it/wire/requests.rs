@@ -307,3 +307,19 @@ proptest! {
         let _ = prepared(&body);
     }
 }
+
+#[test]
+fn any_topology_is_taken_as_a_mesh_with_a_warning() {
+    for (topology, warnings) in [("mesh", 0), ("ring", 1)] {
+        let body = format!(
+            r#"{{"matrix": [[1]], "vector": [1], "flow_nexus": {{"swarm_topology": "{topology}"}}}}"#
+        );
+        let told = SolveRequest::from_json(body.as_bytes()).unwrap().warnings;
+        assert_eq!(told.len(), warnings);
+        assert!(
+            told.iter()
+                .all(|it| it.pointer == "/flow_nexus/swarm_topology"
+                    && it.detail.contains("one hop"))
+        );
+    }
+}
