@@ -30,6 +30,7 @@ use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
 use crate::runtime::storage::{Contact, NodeAddress, Peer};
 use crate::runtime::tasks::{Spawner, TaskHost, first_of};
+use crate::runtime::watched::Watched;
 use crate::session::messages::OpenRefused;
 use crate::swarm::connection::{Endpoint, LinkFault};
 use crate::swarm::message::{Answer, Question, Reply, Request, Task};
@@ -46,10 +47,38 @@ pub struct Relay {
     config: NodeConfig,
     /// Where sessions were found last.
     routes: Mutex<BTreeMap<SessionId, Contact>>,
-    /// Turns true when the node drains. Each stream to a client holds a receiver, so that it is waited for.
-    draining: watch::Sender<bool>,
-    /// Turns true when the node has drained. Each connection from another node holds a receiver.
-    leaving: watch::Sender<bool>,
+    /// Begins when the node drains. Each stream to a client holds it up.
+    draining: Stage,
+    /// Begins when the node has drained. Each connection from another node holds it up.
+    leaving: Stage,
+}
+
+/// A stage of a node's shutdown.
+#[derive(Default)]
+struct Stage {
+    has_begun: Watched<bool>,
+    holders: watch::Sender<()>,
+}
+
+impl Stage {
+    /// Begins it. Resolves when nobody holds it up.
+    async fn pass(&self) {
+        self.has_begun.replace(true);
+        self.holders.closed().await;
+    }
+
+    /// Holds it up until the result is dropped.
+    fn hold(&self) -> watch::Receiver<()> {
+        self.holders.subscribe()
+    }
+
+    fn has_begun(&self) -> bool {
+        *self.has_begun.borrow()
+    }
+
+    async fn begun(&self) {
+        self.has_begun.find(|is_so| is_so.then_some(())).await;
+    }
 }
 
 /// The sessions of a swarm.
@@ -109,14 +138,12 @@ impl Relay {
 
     /// Ends the streams of this node's clients. Resolves when they have their ends, or at the drain limit.
     pub async fn drain(&self) {
-        self.draining.send_replace(true);
-        self.clock().within(self.config.drain_limit, self.draining.closed()).await;
+        self.clock().within(self.config.drain_limit, self.draining.pass()).await;
     }
 
     /// Resolves when other nodes have all their answers, so that no outcome is unknown; or after a lease.
     pub async fn leave(&self) {
-        self.leaving.send_replace(true);
-        self.clock().within(self.endpoint.lease, self.leaving.closed()).await;
+        self.clock().within(self.endpoint.lease, self.leaving.pass()).await;
     }
 
     fn clock(&self) -> &Clock {
@@ -124,7 +151,7 @@ impl Relay {
     }
 
     fn is_draining(&self) -> bool {
-        *self.draining.borrow()
+        self.draining.has_begun()
     }
 
     /// What comes of `work`, unless the node drains before.
@@ -133,7 +160,7 @@ impl Relay {
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
         let drains = async {
-            let _ = self.draining.subscribe().wait_for(|is_so| *is_so).await;
+            self.draining.begun().await;
             Err(Failure::Here(OpenRefused::Draining.into()))
         };
         first_of(drains, work).await

@@ -30,11 +30,13 @@ pub enum Invariant {
     LatenciesAreKept,
     WorldsRepeat,
     MinoritiesAreSilent,
+    StreamsGoOn,
+    RequestsTakeOneHop,
     ExpectationsAreMet,
 }
 
 impl Invariant {
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 27] = [
         Self::AcknowledgedUpdatesCount,
         Self::UpdatesCountOnce,
         Self::DecisionsAgree,
@@ -59,6 +61,8 @@ impl Invariant {
         Self::LatenciesAreKept,
         Self::WorldsRepeat,
         Self::MinoritiesAreSilent,
+        Self::StreamsGoOn,
+        Self::RequestsTakeOneHop,
         Self::ExpectationsAreMet,
     ];
 
@@ -89,6 +93,8 @@ impl Invariant {
             Self::LatenciesAreKept => "latencies-are-kept",
             Self::WorldsRepeat => "worlds-repeat",
             Self::MinoritiesAreSilent => "minorities-are-silent",
+            Self::StreamsGoOn => "streams-go-on",
+            Self::RequestsTakeOneHop => "requests-take-one-hop",
             Self::ExpectationsAreMet => "expectations-are-met",
         }
     }
@@ -156,6 +162,10 @@ impl Invariant {
             Self::MinoritiesAreSilent => {
                 "Nodes that are cut off from the majority acknowledge and certify nothing, and say so."
             }
+            Self::StreamsGoOn => {
+                "A stream goes on as long as its session and the listener's own node do."
+            }
+            Self::RequestsTakeOneHop => "What was relayed is never relayed again.",
             Self::ExpectationsAreMet => {
                 "What a scenario expects happens in its time, and what it does not expect never."
             }
@@ -179,7 +189,7 @@ mod tests {
     fn each_has_a_name_and_a_sentence_of_its_own() {
         let codes: BTreeSet<&str> = Invariant::ALL.into_iter().map(Invariant::code).collect();
         let said: BTreeSet<&str> = Invariant::ALL.into_iter().map(Invariant::sentence).collect();
-        assert_eq!((codes.len(), said.len()), (25, 25));
+        assert_eq!((codes.len(), said.len()), (27, 27));
         assert!(said.iter().all(|sentence| sentence.ends_with('.')));
     }
 }

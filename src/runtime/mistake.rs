@@ -54,7 +54,7 @@ pub enum Mistake {
 }
 
 impl Mistake {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 22] = [
         Self::AcknowledgesTooEarly,
         Self::ForgetsWhatCounted,
         Self::ResumesOneTooLate,
@@ -73,5 +73,9 @@ impl Mistake {
         Self::TakesOverTheLiving,
         Self::GoesOnWithoutLease,
         Self::BelievesForgottenLog,
+        Self::RepeatsUnnamedUpdates,
+        Self::RelaysOneTooLate,
+        Self::RelaysInCircles,
+        Self::PassesDrainingOn,
     ];
 }

@@ -18,3 +18,4 @@ pub mod storage;
 pub mod system_files;
 pub mod tasks;
 pub mod timeline;
+pub mod watched;

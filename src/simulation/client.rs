@@ -1,37 +1,36 @@
 //! Someone outside the node, behind a link: opens a session, reads, comes back when the connection breaks,
 //! leaves, and judges what it was told.
 
+mod judging;
+
 use std::rc::Rc;
-use std::time::Duration;
 
 use futures_util::future::{Either, join, select};
-use rand::RngExt;
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::ids::{FrameSequence, SessionId};
 use crate::node::{NewSession, NodeError, Opened};
 use crate::policy::invariants::Invariant;
-use crate::protocol::frame::{EndReason, Frame, FrameBody, Solution};
+use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::session::messages::{OpenRefused, SolutionState};
+use crate::session::messages::OpenRefused;
 use crate::session::opening::PreparedSession;
 use crate::simulation::chronicle::{Operation, Party};
 use crate::simulation::costs::CostSender;
 use crate::simulation::findings::Fault;
 use crate::simulation::findings::SharedFindings;
 use crate::simulation::frame_line::describe;
-use crate::simulation::judge::{FrameCount, KnownSystem, accusation, is_warned};
+use crate::simulation::judge::{FrameCount, KnownSystem};
 use crate::simulation::machine::Process;
 use crate::simulation::machines::Machines;
 use crate::simulation::scenario::LinkPlan;
-use crate::simulation::session_plan::SessionPlan;
+use crate::simulation::session_plan::{ClientPlan, SessionPlan};
 use crate::simulation::trace::Trace;
+use crate::simulation::unnamed::UnnamedUpdates;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 use crate::stream::outbound_queue::FrameBatch;
-
-/// A node that has grown beyond its limit is within it again after this long.
-const GIVING_BACK: Duration = Duration::from_secs(1);
 
 pub struct Client {
     pub who: String,
@@ -49,6 +48,10 @@ pub struct Client {
     pub asked: Option<Moment>,
     /// It was told that something is wrong with its session, as far as anything was.
     pub is_warned: bool,
+    /// It has asked for its session to be deleted.
+    pub is_deleting: bool,
+    /// That of its latest stream.
+    pub socket: ClientSocket,
 }
 
 /// How a visit ended.
@@ -82,11 +85,12 @@ impl Client {
         let PreparedSession { engine, stream, warnings } = (self.prepare)();
         let known = KnownSystem::new(engine.system(), self.plan.tolerance());
         let order = engine.system().order();
+        (self.socket, self.is_deleting) = (ClientSocket::default(), false);
         let opening = process.node.open(NewSession {
             engine,
             stream,
             warnings,
-            listener: Some(ClientSocket::default()),
+            listener: Some(self.socket.clone()),
         });
         match self.machines.ask(&process, opening).await {
             None => self.lose("the connection breaks while it opens a session").await,
@@ -113,12 +117,26 @@ impl Client {
 
     async fn attend(
         &mut self,
-        process: Process,
+        mut process: Process,
         session: SessionId,
-        frames: FrameReceiver,
+        mut frames: FrameReceiver,
         known: KnownSystem,
         order: usize,
     ) -> Visit {
+        let ClientPlan { listens_at, sends_to, balanced, .. } = self.plan.client;
+        if balanced {
+            self.machines = self.machines.balanced(ChaCha8Rng::from_rng(&mut self.draws));
+        }
+        if let Some(node) = listens_at {
+            self.machines = self.machines.beginning_at(node);
+        }
+        if balanced || listens_at.is_some() {
+            drop(frames);
+            (process, frames) = match self.come_back(session, 1).await {
+                Ok(moved) => moved,
+                Err(visit) => return visit,
+            };
+        }
         let Some(costs) = self.plan.costs else {
             return self.listen(process, session, frames, &known, None).await;
         };
@@ -128,13 +146,14 @@ impl Client {
             draws: self.cost_draws.clone(),
             clock: self.clock.clone(),
             trace: self.trace.clone(),
-            machines: self.machines.clone(),
+            machines: sends_to.map_or(self.machines.clone(), |to| self.machines.beginning_at(to)),
             session,
             order,
             returns_after: self.plan.client.returns_after.map(|after| after.0),
             first: known.clone(),
             known: known.clone(),
             sent: vec![],
+            unnamed: UnnamedUpdates::new(order),
             kept_in: 0,
             findings: Rc::clone(&self.findings),
         };
@@ -161,21 +180,19 @@ impl Client {
         mut concluded: Option<&tokio::sync::Notify>,
     ) -> Visit {
         let mut count = FrameCount::default();
-        let mut is_deleted = false;
         loop {
-            let reading = self.read(&process, &mut frames, &mut count, known, concluded).await;
+            let reading =
+                self.read(&process, session, &mut frames, &mut count, known, concluded).await;
             if let Reading::Concluded = reading {
-                let node = process.node.clone();
-                // It is answered when this client has read the end.
-                actix_rt::spawn(async move { node.delete(session).await });
-                (concluded, is_deleted) = (None, true);
+                self.delete(process.clone(), session);
+                concluded = None;
                 continue;
             }
             // It must not listen twice, and a node that is stopped waits until it has gone.
             drop(frames);
             match reading {
                 Reading::Done | Reading::Concluded => return Visit::Served,
-                Reading::Broken | Reading::Drained if is_deleted => return Visit::Served,
+                Reading::Broken | Reading::Drained if self.is_deleting => return Visit::Served,
                 Reading::Broken if self.plan.client.returns_after.is_none() => {
                     self.note("stream closed without an end");
                     return Visit::Unserved;
@@ -194,6 +211,20 @@ impl Client {
         }
     }
 
+    /// Asks until the node has reached the session. The answer comes when this client has read the end.
+    fn delete(&mut self, process: Process, session: SessionId) {
+        self.is_deleting = true;
+        let (machine, clock) = (self.machines.of(&process).clone(), self.clock.clone());
+        let pause = self.plan.client.returns_after.unwrap_or_default().0;
+        actix_rt::spawn(async move {
+            while let Some(Err(error)) = machine.ask(&process, process.node.delete(session)).await
+                && !matches!(error, NodeError::UnknownSession(_))
+            {
+                clock.sleep(pause).await;
+            }
+        });
+    }
+
     async fn come_back(
         &mut self,
         session: SessionId,
@@ -204,12 +235,12 @@ impl Client {
             self.clock.sleep(pause).await;
             self.travel().await;
             let process = self.machines.process().await;
-            let socket = ClientSocket::default();
+            self.socket = ClientSocket::default();
             let from = Some(FrameSequence(from));
-            let subscribing = process.node.subscribe(session, true, from, &socket);
+            let subscribing = process.node.subscribe(session, true, from, &self.socket);
             match self.machines.ask(&process, subscribing).await {
                 Some(Ok(frames)) => {
-                    self.note("comes back");
+                    self.note(format!("comes back{}", self.machines.place_of(&process)));
                     // What another process had in its memory is gone, whatever it was.
                     self.is_warned = true;
                     return Ok((process, frames));
@@ -218,7 +249,6 @@ impl Client {
                     self.note("finds its session gone");
                     return Err(Visit::Lost);
                 }
-                Some(Err(NodeError::Elsewhere { owner, .. })) => self.machines.turn_to(owner),
                 Some(Err(error)) => {
                     self.note(format!("is not let in: {error}"));
                     self.machines.turn();
@@ -239,6 +269,7 @@ impl Client {
     async fn read(
         &mut self,
         process: &Process,
+        session: SessionId,
         frames: &mut FrameReceiver,
         count: &mut FrameCount,
         known: &KnownSystem,
@@ -255,14 +286,14 @@ impl Client {
                     self.note("has what it came for");
                     return Reading::Concluded;
                 }
+                Next::Closed => {
+                    self.judge_end(process, session, None);
+                    return Reading::Broken;
+                }
                 Next::Broken => return Reading::Broken,
             };
             self.travel().await;
             self.write_down(&batch);
-            if self.machines.are_several() && count.is_end_again(&batch) {
-                // The node still has listeners who take their time.
-                return Reading::Drained;
-            }
             for frame in batch.frames() {
                 self.trace.frame(self.clock.now(), &self.who, frame);
                 self.judge(frame, count, known);
@@ -272,11 +303,14 @@ impl Client {
                 FrameBody::End(end) => Some(end.reason),
                 _ => None,
             });
+            if end.is_some() {
+                self.judge_end(process, session, end);
+            }
             match end {
                 Some(EndReason::Draining) if self.plan.client.returns_after.is_some() => {
                     return Reading::Drained;
                 }
-                Some(EndReason::Parked | EndReason::Moved)
+                Some(EndReason::Parked | EndReason::Moved | EndReason::Lost)
                     if self.plan.client.returns_after.is_some() =>
                 {
                     return Reading::Broken;
@@ -344,66 +378,8 @@ impl Client {
         match select(Box::pin(leaving), Box::pin(reading)).await {
             Either::Left((next, _)) => next,
             Either::Right((Some(Some(batch)), _)) => Next::Batch(batch),
-            Either::Right((Some(None) | None, _)) => Next::Broken,
-        }
-    }
-
-    /// Compares a frame with what it must be.
-    fn judge(&self, frame: &Frame, count: &mut FrameCount, known: &KnownSystem) {
-        self.report(&[Invariant::FramesAreNumbered], count.count(frame));
-        if let FrameBody::Solution(solution) = &frame.body
-            && frame.system_version.0 == 0
-        {
-            let state = state_of(frame, solution);
-            self.report(KnownSystem::looks_at(&state), known.judge(&state));
-        }
-    }
-
-    /// Numbers may be suspected to be altered only where some were.
-    fn judge_suspicion(&mut self, frame: &Frame) {
-        self.is_warned |= is_warned(frame);
-        if let FrameBody::VerificationResult(_) | FrameBody::End(_) = frame.body {
-            let is_struck = self.altered_for(frame.session_id).is_some();
-            let fault = accusation(frame).filter(|_| !is_struck);
-            let fault = fault.map(|detail| (Invariant::DriftIsFound, detail));
-            self.report(&[Invariant::DriftIsFound], fault);
-        }
-    }
-
-    /// The client needs nothing more: numbers that were altered must have been noticed.
-    fn judge_notice(&self, last: &FrameBatch) {
-        let session = last.frames().next().map(|frame| frame.session_id);
-        let altered_for = session.and_then(|session| self.altered_for(session));
-        let Some(altered_for) = altered_for else { return };
-        // A solve is looked at in full when it ends, who rests from time to time.
-        let is_overdue =
-            self.plan.costs.is_none() || altered_for > 2 * self.machines.between_looks();
-        let fault = (is_overdue && !self.is_warned).then(|| {
-            let detail = "numbers in its memory were altered, and nobody said so".to_owned();
-            (Invariant::DriftIsFound, detail)
-        });
-        self.report(&[Invariant::DriftIsFound], fault);
-    }
-
-    fn altered_for(&self, session: SessionId) -> Option<Duration> {
-        self.machines.altered_for(session)
-    }
-
-    /// What a node holds is within its limit, or soon is again.
-    async fn judge_memory(&self, process: &Process) {
-        for is_last in [false, true] {
-            let asking = self.machines.ask(process, process.node.health());
-            let Some(Ok(status)) = asking.await else { return };
-            let (held, limit) = (status.memory_usage_mb, status.memory_limit_mb);
-            if held <= limit {
-                return self.report(&[Invariant::MemoryIsBounded], None);
-            }
-            if is_last {
-                let detail = format!("it holds {held} MB, its limit is {limit} MB");
-                let fault = Some((Invariant::MemoryIsBounded, detail));
-                return self.report(&[Invariant::MemoryIsBounded], fault);
-            }
-            self.clock.sleep(GIVING_BACK).await;
+            Either::Right((Some(None), _)) => Next::Closed,
+            Either::Right((None, _)) => Next::Broken,
         }
     }
 
@@ -455,20 +431,7 @@ enum Next {
     Batch(FrameBatch),
     Leave,
     Conclude,
+    /// The node has closed the stream.
+    Closed,
     Broken,
-}
-
-fn state_of(frame: &Frame, solution: &Solution) -> SolutionState {
-    let Solution { iteration, residual_norm, relative_residual, converged, accuracy, x } =
-        solution.clone();
-    let system_version = frame.system_version;
-    SolutionState {
-        system_version,
-        iteration,
-        residual_norm,
-        relative_residual,
-        converged,
-        accuracy,
-        x,
-    }
 }

@@ -1,6 +1,8 @@
 //! A client that changes the costs of a live session: draws its updates, sends one at a time, and tells
 //! the trace what became of each. One that comes back makes sure in the end that all of them count.
 
+mod concluding;
+
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
@@ -8,13 +10,12 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use crate::ids::{SessionId, UpdateKey, UpdateSource};
-use crate::node::NodeError;
 use crate::policy::durability::{Persistence, life_of};
 use crate::policy::invariants::Invariant;
 use crate::protocol::frame::{Frame, FrameBody};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::session::messages::{CostVerdicts, CostsUnavailable, SolutionState};
+use crate::session::messages::{CostVerdicts, CostsUnavailable};
 use crate::session::solve::{CostVerdict, SourcedDelta};
 use crate::simulation::chronicle::Party;
 use crate::simulation::findings::Fault;
@@ -24,6 +25,7 @@ use crate::simulation::machine::Process;
 use crate::simulation::machines::Machines;
 use crate::simulation::session_plan::{CostsPlan, SessionPlan};
 use crate::simulation::trace::Trace;
+use crate::simulation::unnamed::UnnamedUpdates;
 use crate::solver::live::{Change, CostDelta};
 
 /// The sending half of a client.
@@ -45,6 +47,7 @@ pub struct CostSender {
     /// The same with all updates that were sent.
     pub known: KnownSystem,
     pub sent: Vec<Sent>,
+    pub unnamed: UnnamedUpdates,
     /// The latest life in which the session was seen: nothing may be called kept in an earlier one any more.
     pub kept_in: u64,
     pub findings: SharedFindings,
@@ -76,9 +79,6 @@ const ANSWER_MAX: Duration = Duration::from_millis(100);
 /// Whatever befalls a node, a request is answered, or its connection breaks, within this time.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// How often a client looks whether its system is solved.
-const BETWEEN_LOOKS: Duration = Duration::from_millis(1);
-
 impl CostSender {
     /// Sends the planned updates, each when the one before it was answered. One that comes back sees to it that
     /// all of them count in the end.
@@ -100,6 +100,11 @@ impl CostSender {
             if is_nth(plan.contradicted_every) {
                 self.contradict().await;
             }
+            if is_nth(plan.unnamed_every) {
+                self.clock.sleep(plan.every.0).await;
+                let answer = self.send_once("unnamed update", self.unnamed.next()).await;
+                self.unnamed.note(answer.as_ref());
+            }
             if is_nth(plan.burst) {
                 self.clock.sleep(plan.every.0).await;
             }
@@ -114,15 +119,27 @@ impl CostSender {
     async fn contradict(&mut self) {
         let mut delta = CostDelta::default();
         delta.edit_rhs(self.draws.random_range(0..self.order), Change::Add(1.0), Some(f64::MAX));
+        self.send_once("contradiction", delta).await;
+    }
+
+    /// Sends an update without a name. There is no answer where the connection breaks.
+    async fn send_once(
+        &self,
+        what: &str,
+        delta: CostDelta,
+    ) -> Option<Result<CostVerdicts, CostsUnavailable>> {
         let process = self.machines.process().await;
         let update = SourcedDelta::new(delta, None);
         let applying = process.node.apply_costs(self.session, vec![update]);
-        let told = match self.machines.ask(&process, applying).await {
+        let answer = self.machines.ask(&process, applying).await;
+        let told = match &answer {
             Some(Ok(told)) => told.verdicts.iter().map(describe).collect(),
             Some(Err(refusal)) => format!("not taken: {refusal}"),
             None => "not answered".to_owned(),
         };
-        self.trace.note(self.clock.now(), &self.who, format!("contradiction {told}"));
+        let place = self.machines.place_of(&process);
+        self.trace.note(self.clock.now(), &self.who, format!("{what} {told}{place}"));
+        answer
     }
 
     /// Sends an update until it is answered.
@@ -160,13 +177,10 @@ impl CostSender {
             }
         };
         let told = match answer {
+            Ok(told) if told.verdicts == [CostVerdict::OutcomeUnknown] => return None,
             Ok(told) => told,
             Err(CostsUnavailable::UnknownSession(_) | CostsUnavailable::Unreadable(_)) => {
                 return Some(Err(Unanswered::Gone));
-            }
-            Err(CostsUnavailable::Elsewhere(_, owner)) => {
-                self.machines.turn_to(owner);
-                return None;
             }
             Err(CostsUnavailable::Draining) if self.machines.are_several() => {
                 self.machines.turn();
@@ -187,6 +201,7 @@ impl CostSender {
                 | CostsUnavailable::Parked
                 | CostsUnavailable::StoreSilent
                 | CostsUnavailable::Unsettled
+                | CostsUnavailable::Unreachable(_)
                 | CostsUnavailable::TooManyPending { .. },
             ) if self.returns_after.is_some() => return None,
             Err(refusal) => {
@@ -200,9 +215,10 @@ impl CostSender {
             (Invariant::LatenciesAreKept, detail)
         });
         self.report(&[Invariant::RequestsAreAnswered, Invariant::LatenciesAreKept], fault);
-        self.note(at, &told.verdicts.iter().map(describe).collect::<String>());
+        let verdict: String = told.verdicts.iter().map(describe).collect();
+        self.note(at, &(verdict + &self.machines.place_of(process)));
         self.write_down(at, asked, &told);
-        self.judge_ownership(at, asked, process, &told);
+        self.judge_ownership(at, asked, &told);
         self.learn(at, &told);
         Some(Ok(()))
     }
@@ -224,20 +240,15 @@ impl CostSender {
     }
 
     /// Whether what was called kept may be.
-    fn judge_ownership(
-        &mut self,
-        at: usize,
-        asked: Moment,
-        process: &Process,
-        told: &CostVerdicts,
-    ) {
+    fn judge_ownership(&mut self, at: usize, asked: Moment, told: &CostVerdicts) {
         let accepted = told.verdicts.iter().find_map(|verdict| match verdict {
-            CostVerdict::Accepted { system_version } => Some(life_of(system_version.0)),
+            CostVerdict::Accepted { system_version } => Some(*system_version),
             _ => None,
         });
-        let Some(life) = accepted.filter(|_| told.standing == Some(Persistence::Kept)) else {
+        let Some(version) = accepted.filter(|_| told.standing == Some(Persistence::Kept)) else {
             return;
         };
+        let life = life_of(version.0);
         let has_two = life < self.kept_in;
         let fault = has_two.then(|| {
             let kept_in = self.kept_in;
@@ -251,7 +262,8 @@ impl CostSender {
             self.report(&[Invariant::ClocksDecideNothing], fault);
         }
         self.kept_in = self.kept_in.max(life);
-        let cut_off = self.machines.of(process).cut_off_since();
+        let owner = self.trace.accepted_by(self.session, version);
+        let cut_off = owner.and_then(|owner| self.machines.cut_off_since(owner));
         let fault = cut_off.filter(|since| *since <= asked).map(|_| {
             let detail = format!("update {} is called kept without the store", at + 1);
             (Invariant::MinoritiesAreSilent, detail)
@@ -264,108 +276,6 @@ impl CostSender {
             matches!(verdict, CostVerdict::Accepted { .. } | CostVerdict::Duplicate { .. })
         });
         self.sent[at].is_kept = counts && told.standing == Some(Persistence::Kept);
-    }
-
-    /// Sends again what may have been lost with a process or a worker, waits until the session has solved all of
-    /// it, and compares.
-    async fn conclude(&mut self) {
-        loop {
-            let process = self.machines.process().await;
-            match self.settle(&process).await {
-                Some(Ok(())) => return,
-                Some(Err(Unanswered::Gone)) => return self.note_gone(),
-                Some(Err(Unanswered::Refused(why))) => {
-                    return self.report(&[], Some((Invariant::RequestsAreAnswered, why)));
-                }
-                None => self.clock.sleep(self.returns_after.unwrap_or_default()).await,
-            }
-        }
-    }
-
-    async fn settle(&mut self, process: &Process) -> Option<Result<(), Unanswered>> {
-        let (life, _) = match self.look(process).await? {
-            Ok(seen) => seen,
-            Err(why) => return Some(Err(why)),
-        };
-        let may_be_lost = self.may_have_lost();
-        for at in 0..self.sent.len() {
-            self.sent[at].is_kept &= !may_be_lost;
-            if !self.sent[at].is_kept && self.sent[at].confirmed_in != Some(life) {
-                match self.offer(at, process).await? {
-                    Ok(()) => self.sent[at].confirmed_in = Some(life),
-                    Err(why) => return Some(Err(why)),
-                }
-            }
-        }
-        let version = match self.look(process).await? {
-            // What was confirmed was so for an earlier life.
-            Ok((now, _)) if now != life => return None,
-            Ok((_, version)) => version,
-            Err(why) => return Some(Err(why)),
-        };
-        loop {
-            let reading = process.node.solution(self.session);
-            match self.machines.ask(process, reading).await? {
-                Ok(state) if life_of(state.system_version.0) != life => return None,
-                Ok(state) if state.system_version.0 < version => {
-                    let shown = state.system_version.0;
-                    let detail =
-                        format!("version {shown} is shown after version {version} was told");
-                    let fault = (Invariant::StatesAreNotStale, detail);
-                    self.report(&[Invariant::StatesAreNotStale], Some(fault));
-                    return Some(Ok(()));
-                }
-                Ok(state) if state.converged => {
-                    self.report(&[Invariant::StatesAreNotStale], None);
-                    let fault = self.known.judge(&state);
-                    let fault = fault.map(|fault| self.explain(&state).unwrap_or(fault));
-                    self.report(KnownSystem::looks_at(&state), fault);
-                    return Some(Ok(()));
-                }
-                Err(NodeError::UnknownSession(_)) => return Some(Err(Unanswered::Gone)),
-                Err(error) if self.follow(&error) => return None,
-                Ok(_) | Err(_) => self.clock.sleep(BETWEEN_LOOKS).await,
-            }
-        }
-    }
-
-    /// Asks the node next that has the session, where an answer names it.
-    fn follow(&self, error: &NodeError) -> bool {
-        let NodeError::Elsewhere { owner, .. } = error else { return false };
-        self.machines.turn_to(*owner);
-        true
-    }
-
-    /// The life that the session is in, and the version of its system.
-    async fn look(&self, process: &Process) -> Option<Result<(u64, u64), Unanswered>> {
-        match self.machines.ask(process, process.node.status(self.session)).await? {
-            Ok(status) => {
-                let version = status.system_version.0;
-                Some(Ok((life_of(version), version)))
-            }
-            Err(NodeError::UnknownSession(_)) => Some(Err(Unanswered::Gone)),
-            Err(error) => {
-                self.follow(&error);
-                None
-            }
-        }
-    }
-
-    /// The one update that is missing from a state, or counts twice in it, if that is what is wrong.
-    fn explain(&self, state: &SolutionState) -> Option<Fault> {
-        (0..self.sent.len()).find_map(|at| {
-            let mut twice = self.known.clone();
-            twice.change(&self.sent[at].delta);
-            if twice.judge(state).is_none() {
-                let detail = format!("update {} counts twice", at + 1);
-                return Some((Invariant::UpdatesCountOnce, detail));
-            }
-            let mut without = self.first.clone();
-            let others = self.sent.iter().enumerate().filter(|(other, _)| *other != at);
-            others.for_each(|(_, sent)| without.change(&sent.delta));
-            let detail = format!("update {} is missing", at + 1);
-            without.judge(state).is_none().then_some((Invariant::AcknowledgedUpdatesCount, detail))
-        })
     }
 
     /// Whether nobody is left who knew what was called kept.

@@ -18,6 +18,9 @@ pub struct NodeFault {
     pub node: u16,
     pub at: ScenarioDuration,
     pub kind: FaultKind,
+    /// The other node of a `cut`, a `one_way_cut` or `lost_answers`. Without it, all other nodes are meant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer: Option<u16>,
     /// How long it lasts, where it does.
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub lasts: ScenarioDuration,
@@ -50,7 +53,7 @@ pub enum FaultKind {
     ClockAhead,
     /// Its wall clock is ten minutes behind.
     ClockBehind,
-    /// All connections break, and none can be made.
+    /// All connections of its clients break, and none can be made.
     Partition,
     /// What clients send arrives, what they are sent does not; then all connections break.
     OneWayPartition,
@@ -70,10 +73,20 @@ pub enum FaultKind {
     /// The end of a record that is kept of a session is missing, as if it had been written in part. What holds
     /// for a changed bit holds for that.
     TornRecord,
+    /// Its machine dies. Unlike after a crash, other nodes get no reset and no refusal until it is back.
+    PowerLoss,
+    /// Nothing gets from it to its peer, or back. What was sent arrives afterwards.
+    Cut,
+    /// Nothing gets from it to its peer. The other direction works.
+    OneWayCut,
+    /// What its peer sends takes effect, and its answers are lost. Then the connections between them break.
+    LostAnswers,
+    /// It reads what other nodes send at 6 kB a second.
+    SlowPeer,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 22] = [
         Self::Crash,
         Self::Restart,
         Self::Freeze,
@@ -91,13 +104,18 @@ impl FaultKind {
         Self::StoreLosesAll,
         Self::BitFlip,
         Self::TornRecord,
+        Self::PowerLoss,
+        Self::Cut,
+        Self::OneWayCut,
+        Self::LostAnswers,
+        Self::SlowPeer,
     ];
 
     /// Those that can befall one of so many nodes, with or without a store.
     pub fn possible(nodes: u16, has_store: bool) -> impl Iterator<Item = Self> {
-        let is_possible = move |kind: &Self| match kind.is_of_store() {
-            true => has_store && (nodes > 1 || !kind.is_of_shared_store()),
-            false => true,
+        let is_possible = move |kind: &Self| match kind.is_of_swarm() {
+            true => has_store && nodes > 1,
+            false => has_store || !kind.is_of_store(),
         };
         Self::ALL.into_iter().filter(is_possible)
     }
@@ -108,8 +126,20 @@ impl FaultKind {
     }
 
     /// Whether it befalls what several nodes share.
-    pub fn is_of_shared_store(self) -> bool {
+    fn is_of_shared_store(self) -> bool {
         matches!(self, Self::StoreLosesLatest | Self::StoreLosesAll)
+    }
+
+    /// Whether it takes several nodes that share a store.
+    pub fn is_of_swarm(self) -> bool {
+        self.is_of_shared_store()
+            || self.has_peer()
+            || matches!(self, Self::PowerLoss | Self::SlowPeer)
+    }
+
+    /// Whether it befalls the way between two nodes.
+    pub fn has_peer(self) -> bool {
+        matches!(self, Self::Cut | Self::OneWayCut | Self::LostAnswers)
     }
 
     pub fn as_str(self) -> &'static str {
@@ -131,6 +161,11 @@ impl FaultKind {
             Self::StoreLosesAll => "store_loses_all",
             Self::BitFlip => "bit_flip",
             Self::TornRecord => "torn_record",
+            Self::PowerLoss => "power_loss",
+            Self::Cut => "cut",
+            Self::OneWayCut => "one_way_cut",
+            Self::LostAnswers => "lost_answers",
+            Self::SlowPeer => "slow_peer",
         }
     }
 }
@@ -176,7 +211,10 @@ impl DrawnFaults {
             .take(count)
             .map(|(at, lasts)| {
                 let kind = kinds[draws.random_range(0..kinds.len())];
-                NodeFault { node: draws.random_range(0..nodes), at, kind, lasts }
+                let node = draws.random_range(0..nodes);
+                let has_one_peer = kind.has_peer() && draws.random();
+                let peer = has_one_peer.then(|| (node + draws.random_range(1..nodes)) % nodes);
+                NodeFault { node, at, kind, peer, lasts }
             })
             .collect();
         faults.sort_by_key(|fault| (fault.at, fault.kind));

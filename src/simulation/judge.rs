@@ -12,7 +12,6 @@ use crate::simulation::findings::Fault;
 use crate::solver::accuracy::{BoundKind, StatedBound};
 use crate::solver::live::{Change, CostDelta};
 use crate::solver::system::LinearSystem;
-use crate::stream::outbound_queue::FrameBatch;
 
 /// Larger systems are judged by their residual alone: a solve takes n³ / 3.
 const SOLVED_MAX: usize = 150;
@@ -56,15 +55,20 @@ impl KnownSystem {
         }
     }
 
+    /// `b − A x`.
+    pub fn residual_rows(&self, x: &[f64]) -> Vec<f64> {
+        let mut residual = self.rhs.clone();
+        self.entries.iter().for_each(|(&(row, col), value)| residual[row] -= value * x[col]);
+        residual
+    }
+
     /// `‖b − A x‖₂`, and by how much rounding may have it wrong.
     fn residual(&self, x: &[f64]) -> (f64, f64) {
-        let (mut residual, mut terms) = (self.rhs.clone(), self.rhs.clone());
+        let mut terms = self.rhs.clone();
         for (&(row, col), value) in &self.entries {
-            let product = value * x[col];
-            residual[row] -= product;
-            terms[row] = terms[row].abs() + product.abs();
+            terms[row] = terms[row].abs() + (value * x[col]).abs();
         }
-        (norm(&residual), 32.0 * f64::EPSILON * norm(&terms))
+        (norm(&self.residual_rows(x)), 32.0 * f64::EPSILON * norm(&terms))
     }
 
     /// What [`judge`](Self::judge) looks at.
@@ -185,6 +189,13 @@ impl FrameCount {
             self.last = self.last.max(number);
             return None;
         }
+        // So do the ends that the listener's own node makes.
+        if let FrameBody::End(end) = &frame.body
+            && matches!(end.reason, EndReason::Draining | EndReason::Lost)
+            && number == self.last
+        {
+            return None;
+        }
         if number <= self.last {
             let detail = format!("frame {number} comes after frame {}", self.last);
             return Some((Invariant::FramesAreNumbered, detail));
@@ -200,14 +211,6 @@ impl FrameCount {
             _ => 0,
         };
         None
-    }
-
-    /// Whether all that comes is the end, which was had before.
-    pub fn is_end_again(&self, batch: &FrameBatch) -> bool {
-        let is_had = |frame: &Frame| {
-            matches!(frame.body, FrameBody::End(_)) && frame.sequence.0 <= self.last
-        };
-        batch.frames().all(|frame| is_had(frame))
     }
 
     /// What is wrong with a stream that has come to its end.

@@ -10,7 +10,7 @@ use futures_util::future::{Either, select};
 
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::simulation::watched::Watched;
+use crate::runtime::watched::Watched;
 
 /// How much longer a message takes on a slow link.
 const SLOW_MESSAGE: Duration = Duration::from_millis(20);

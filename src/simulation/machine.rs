@@ -4,11 +4,13 @@
 //!
 //! A crash is made this way because actix cannot kill an actor.
 
+mod striking;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
@@ -22,24 +24,19 @@ use crate::node::{Node, Placement};
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
+use crate::runtime::links::Links;
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::{EventSink, Record, Recorder};
 use crate::runtime::storage::Storage;
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::faults::{CLOCK_ERROR, FaultKind, NodeFault, SLOW_COMMIT};
+use crate::runtime::watched::Watched;
+use crate::simulation::faults::FaultKind;
 use crate::simulation::link::Link;
 use crate::simulation::mishaps::PlannedMishaps;
+use crate::simulation::network::{Network, Port};
 use crate::simulation::phase::{Phase, Phases};
 use crate::simulation::session_plan::FaultPlan;
-use crate::simulation::store::{Damage, Store};
+use crate::simulation::store::Store;
 use crate::simulation::trace::Trace;
-use crate::simulation::watched::Watched;
-
-/// How soon a node that does not start is started again.
-const BETWEEN_STARTS: Duration = Duration::from_millis(100);
-
-/// How long what a fault has held up may take to be made up for.
-const AFTERMATH: Duration = Duration::from_millis(500);
 
 /// A machine with one node at a time; clones are the same one.
 #[derive(Clone)]
@@ -53,6 +50,7 @@ struct Inner {
     mishaps: Arc<PlannedMishaps>,
     is_alone: bool,
     link: Link,
+    network: Network,
     running: Watched<Option<Process>>,
     starts: RefCell<u64>,
     phases: Arc<Mutex<Phases>>,
@@ -85,6 +83,7 @@ pub struct Parts {
     pub environment: Environment,
     pub trace: Trace,
     pub store: Option<Store>,
+    pub network: Network,
     pub mishaps: Arc<PlannedMishaps>,
     /// Whether it is the only one of its world.
     pub is_alone: bool,
@@ -99,6 +98,33 @@ pub struct Process {
     /// Of its machine.
     pub home: usize,
     is_alive: Arc<AtomicBool>,
+    is_draining: Rc<Cell<bool>>,
+    /// Only a node of a swarm has one.
+    port: Option<Port>,
+    tasks: Weak<RefCell<LocalSet>>,
+}
+
+impl Process {
+    /// Whether it was told to stop.
+    pub fn is_draining(&self) -> bool {
+        self.is_draining.get()
+    }
+
+    /// Whether it has links to other nodes.
+    pub fn is_of_swarm(&self) -> bool {
+        self.port.is_some()
+    }
+
+    /// Serves other nodes from now on.
+    fn listen(&self) {
+        let (Some(port), node) = (self.port.clone(), self.node.clone()) else { return };
+        let listening = port.listen(move |stream, dialer| {
+            let node = node.clone();
+            actix_rt::spawn(async move { node.serve_link(stream, dialer).await });
+        });
+        let tasks = self.tasks.upgrade().expect("a node that has not drained has tasks");
+        tasks.borrow().spawn_local(listening);
+    }
 }
 
 /// Why the tasks of a node get no more turns.
@@ -126,7 +152,7 @@ impl EventSink for Ear {
 impl Machine {
     /// Starts the first node.
     pub fn start(parts: Parts) -> Self {
-        let Parts { config, environment, trace, store, mishaps, is_alone } = parts;
+        let Parts { config, environment, trace, store, network, mishaps, is_alone } = parts;
         let link = Link::new(environment.clock.clone());
         let machine = Self(Rc::new(Inner {
             config,
@@ -136,6 +162,7 @@ impl Machine {
             mishaps,
             is_alone,
             link,
+            network,
             running: Watched::default(),
             starts: RefCell::default(),
             phases: Arc::default(),
@@ -144,6 +171,7 @@ impl Machine {
             frozen_until: Cell::default(),
         }));
         let first = machine.boot();
+        first.listen();
         machine.0.running.replace(Some(first));
         machine
     }
@@ -161,31 +189,35 @@ impl Machine {
         *phases.lock().unwrap_or_else(PoisonError::into_inner) = Phases::default();
         let (trace, phases) = (trace.clone(), Arc::clone(phases));
         let ear = Arc::new(Ear { trace, phases, is_alive: Arc::clone(&is_alive) });
+        let mounted = store.as_ref().map(|store| store.mount(environment.node));
+        let key = mounted.as_ref().filter(|_| !self.0.is_alone).map(|mounted| mounted.key());
+        let port = key.map(|key| self.0.network.plug(environment.node, key));
         let environment = Environment {
+            links: port.clone().map(|port| Arc::new(port) as Arc<dyn Links>),
             entropy: environment.entropy.clone().of_life(number),
             recorder: Recorder::new(environment.node, environment.clock.clone(), ear),
             ..environment.clone()
         };
-        let mounted = store.as_ref().map(|store| store.mount(environment.node));
         let storage = mounted.map(|mounted| Box::new(mounted) as Box<dyn Storage>);
-        let tasks = LocalSet::new();
+        let tasks = Rc::new(RefCell::new(LocalSet::new()));
         let node = {
-            let _among_them = tasks.enter();
+            let _among_them = tasks.borrow().enter();
             Node::start(config, environment, Placement::OneThread, storage)
         };
-        actix_rt::spawn(self.clone().run(tasks));
-        Process { node, number, home, is_alive }
+        actix_rt::spawn(self.clone().run(Rc::clone(&tasks)));
+        let (is_draining, tasks) = (Rc::default(), Rc::downgrade(&tasks));
+        Process { node, number, home, is_alive, is_draining, port, tasks }
     }
 
     /// Gives the tasks of a node their turns until there are none left. While it is frozen time goes on without
     /// them: what was due meanwhile comes late, and all at once. Only work that a worker had in hand is over when its
     /// time has passed, frozen or not.
-    async fn run(self, mut tasks: LocalSet) {
+    async fn run(self, tasks: Rc<RefCell<LocalSet>>) {
         let (clock, frozen_until) = (self.clock(), &self.0.frozen_until);
         loop {
             let turns = poll_fn(|context| match frozen_until.get() {
                 Some(until) => Poll::Ready(Turns::NotBefore(until)),
-                None => Pin::new(&mut tasks).poll(context).map(|()| Turns::Over),
+                None => Pin::new(&mut *tasks.borrow_mut()).poll(context).map(|()| Turns::Over),
             });
             match turns.await {
                 Turns::NotBefore(until) if clock.now() < until => {
@@ -280,118 +312,5 @@ impl Machine {
     /// Which faults have struck.
     pub fn struck(&self) -> BTreeMap<FaultKind, Strikes> {
         self.0.struck.borrow().clone()
-    }
-
-    /// Has all of these strike, each when it is time.
-    pub async fn suffer(&self, faults: Vec<NodeFault>) {
-        for fault in faults {
-            let now = self.clock().now().since(Default::default());
-            self.clock().sleep(fault.at.0.saturating_sub(now)).await;
-            self.strike(fault).await;
-        }
-    }
-
-    async fn strike(&self, fault: NodeFault) {
-        let NodeFault { kind, lasts, .. } = fault;
-        let (clock, lasts) = (self.clock().clone(), lasts.0);
-        let whom = if self.0.is_alone { String::new() } else { format!(" of {}", self.name()) };
-        let length = match lasts.is_zero() {
-            true => String::new(),
-            false => format!(" for {}", ScenarioDuration(lasts)),
-        };
-        let what = format!("{}{whom}{length}", kind.as_str());
-        self.0.trace.note(clock.now(), "fault", what);
-        self.0.trace.chronicle(|chronicle| chronicle.strike(kind.as_str(), clock.now(), lasts));
-        let Inner { link, mishaps, store, phases, .. } = &*self.0;
-        let node = self.0.environment.node;
-        let present = phases.lock().unwrap_or_else(PoisonError::into_inner).present();
-        self.ail_for(lasts);
-        match (kind, store) {
-            (FaultKind::Crash, _) => self.crash(lasts).await,
-            (FaultKind::Restart, _) => self.restart(lasts).await,
-            (FaultKind::Freeze, _) => {
-                let until = Some(clock.now().after(lasts));
-                self.0.frozen_until.set(until.max(self.0.frozen_until.get()));
-            }
-            (FaultKind::SlowNode, _) => mishaps.slow_down_for(clock.now(), lasts),
-            (FaultKind::WorkerPanic, _) => {
-                mishaps.fail_worker();
-                store.iter().for_each(|store| store.note_worker_failure(node));
-            }
-            (FaultKind::QueueFull, _) => mishaps.fill_queues_for(clock.now(), lasts),
-            (FaultKind::ClockAhead, _) => self.misset_clock(CLOCK_ERROR, lasts),
-            (FaultKind::ClockBehind, _) => self.misset_clock(-CLOCK_ERROR, lasts),
-            (FaultKind::Partition, _) => link.cut_for(lasts),
-            (FaultKind::OneWayPartition, _) => link.lose_answers_for(lasts),
-            (FaultKind::SlowLink, _) => link.slow_down_for(lasts),
-            (FaultKind::StoreDown, Some(store)) => store.fail_for(node, lasts),
-            (FaultKind::StoreSlow, Some(store)) => store.slow_down_for(node, lasts, SLOW_COMMIT),
-            (FaultKind::StoreLosesLatest, Some(store)) => store.lose_latest(),
-            (FaultKind::StoreLosesAll, Some(store)) => store.lose_all(),
-            (FaultKind::BitFlip, Some(store)) if store.damage(Damage::Bit) => {}
-            (FaultKind::TornRecord, Some(store)) if store.damage(Damage::End) => {}
-            // Nothing is kept that could fail.
-            (kind, _) if kind.is_of_store() => return,
-            (kind, _) => unreachable!("{} needs no store", kind.as_str()),
-        }
-        self.ail_for(lasts);
-        let mut struck = self.0.struck.borrow_mut();
-        let Strikes { times, phases } = struck.entry(kind).or_default();
-        *times += 1;
-        present.into_iter().for_each(|phase| *phases.entry(phase).or_default() += 1);
-    }
-
-    /// It may take so long, and a while more, until all is well again.
-    fn ail_for(&self, lasts: Duration) {
-        // Where nodes share a store, some wait for the leases of others.
-        let lease = self.0.store.as_ref().and_then(Store::lease).unwrap_or_default();
-        let over = self.clock().now().after(lasts + AFTERMATH + 3 * lease);
-        self.0.is_calm_from.set(over.max(self.0.is_calm_from.get()));
-    }
-
-    fn misset_clock(&self, microseconds: i64, lasts: Duration) {
-        let clock = self.clock().clone();
-        clock.set_wall_error(microseconds);
-        actix_rt::spawn(async move {
-            clock.sleep(lasts).await;
-            clock.set_wall_error(0);
-        });
-    }
-
-    async fn crash(&self, lasts: Duration) {
-        let Some(process) = self.0.running.replace(None) else { return };
-        process.is_alive.store(false, Ordering::Relaxed);
-        self.0.store.iter().for_each(|store| store.unmount(self.0.environment.node));
-        // The dead need not work on.
-        actix_rt::spawn(async move { process.node.drain().await });
-        self.come_back(lasts).await;
-    }
-
-    async fn restart(&self, lasts: Duration) {
-        let process = self.process().await;
-        process.node.drain().await;
-        process.is_alive.store(false, Ordering::Relaxed);
-        self.0.running.replace(None);
-        self.come_back(lasts).await;
-    }
-
-    async fn come_back(&self, after: Duration) {
-        self.clock().sleep(after).await;
-        let process = self.boot();
-        let restored = loop {
-            match process.node.restore().await {
-                Ok(restored) => break restored,
-                // A service is started until it starts.
-                Err(_) => self.clock().sleep(BETWEEN_STARTS).await,
-            }
-        };
-        let told = format!(
-            "is back with {} sessions, {} expired, {} unreadable",
-            restored.restored,
-            restored.expired,
-            restored.failed.len()
-        );
-        self.0.trace.note(self.clock().now(), &self.name(), told);
-        self.0.running.replace(Some(process));
     }
 }

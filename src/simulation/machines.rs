@@ -1,16 +1,17 @@
 //! The machines of a world as a client knows them. Where there is one, the client waits for it. Where there are several,
-//! it goes to the next when one does not answer, or to where it is sent.
+//! it goes to the next when one does not answer, or a load balancer chooses for it.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::ids::SessionId;
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+
+use crate::ids::{NodeId, SessionId};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::runtime::storage::NodeAddress;
 use crate::simulation::machine::{Machine, Process};
-use crate::simulation::store::node_at;
 
 /// Between two rounds in which no machine had a node that runs.
 const BETWEEN_ROUNDS: Duration = Duration::from_millis(1);
@@ -20,13 +21,25 @@ const BETWEEN_ROUNDS: Duration = Duration::from_millis(1);
 pub struct Machines {
     all: Rc<[Machine]>,
     at: Rc<Cell<usize>>,
+    /// Draws the machine for each request.
+    balancer: Option<Rc<RefCell<ChaCha8Rng>>>,
     clock: Clock,
 }
 
 impl Machines {
     /// A client begins at `first`.
     pub fn new(all: &[Machine], first: u16, clock: Clock) -> Self {
-        Self { all: all.into(), at: Rc::new(Cell::new(usize::from(first))), clock }
+        Self { all: all.into(), at: Rc::new(Cell::new(usize::from(first))), balancer: None, clock }
+    }
+
+    /// The same for somebody who goes his own way, and begins at `first`.
+    pub fn beginning_at(&self, first: u16) -> Self {
+        Self::new(&self.all, first, self.clock.clone())
+    }
+
+    /// The same behind a load balancer.
+    pub fn balanced(&self, draws: ChaCha8Rng) -> Self {
+        Self { balancer: Some(Rc::new(RefCell::new(draws))), ..self.clone() }
     }
 
     /// Whether others serve a session when its node does not.
@@ -39,10 +52,18 @@ impl Machines {
         &self.all[process.home]
     }
 
+    /// For the trace: ` at node-1`, or nothing where there is one machine.
+    pub fn place_of(&self, process: &Process) -> String {
+        if self.are_several() { format!(" at {}", self.of(process).name()) } else { String::new() }
+    }
+
     /// A node that runs, as soon as one does.
     pub async fn process(&self) -> Process {
         if !self.are_several() {
             return self.all[0].process().await;
+        }
+        if let Some(draws) = &self.balancer {
+            self.at.set(draws.borrow_mut().random_range(0..self.all.len()));
         }
         loop {
             for _ in 0..self.all.len() {
@@ -70,10 +91,9 @@ impl Machines {
         self.at.set((self.at.get() + 1) % self.all.len());
     }
 
-    /// The one at this address is asked from now on.
-    pub fn turn_to(&self, owner: NodeAddress) {
-        let node = node_at(owner.socket).map(|node| usize::from(node.0));
-        node.filter(|node| *node < self.all.len()).into_iter().for_each(|node| self.at.set(node));
+    /// Since when a node has got no answer from the store.
+    pub fn cut_off_since(&self, node: NodeId) -> Option<Moment> {
+        self.all[usize::from(node.0)].cut_off_since()
     }
 
     /// How much of the time since `asked` nothing has ailed any of them.

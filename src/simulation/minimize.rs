@@ -24,7 +24,7 @@ const TIME_LIMITS: [Duration; 3] =
 /// The smallest world that was found in which the same thing does not hold.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Minimal {
-    /// Its faults are all planned, none is drawn.
+    /// Its nodes and faults are all planned, none is drawn.
     pub scenario: Scenario,
     pub violation: Violation,
     /// Worlds that were run to find it.
@@ -62,9 +62,10 @@ impl Minimal {
 }
 
 fn tell(fault: &NodeFault) -> String {
-    let NodeFault { node, at, kind, lasts } = fault;
+    let NodeFault { node, at, kind, peer, lasts } = fault;
     let kind = kind.as_str().replace('_', " ");
     let kind = if *node == 0 { kind } else { format!("{kind} of node-{node}") };
+    let kind = kind + &peer.map_or(String::new(), |peer| format!(" towards node-{peer}"));
     match lasts.is_zero() {
         true => format!("{kind} at {at}"),
         false => format!("{kind} at {at} for {lasts}"),
@@ -83,8 +84,7 @@ pub fn minimize(
 ) -> Result<Option<Minimal>, WorldError> {
     let violations = world::judge(scenario, seed, mistake)?;
     let Some(violation) = violations.into_iter().next() else { return Ok(None) };
-    let planned =
-        Scenario { faults: world::faults(scenario, seed), drawn_faults: None, ..scenario.clone() };
+    let planned = scenario.drawn(seed);
     let (faults_before, clients_before) = (planned.faults.len(), planned.sessions.len());
     let invariant = violation.invariant;
     let mut search = Search {

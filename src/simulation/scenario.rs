@@ -4,10 +4,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use rand::RngExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::ids::NodeId;
 use crate::policy::durability::Durability;
+use crate::runtime::entropy::Entropy;
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::faults::{DrawnFaults, FaultKind, NodeFault};
 use crate::simulation::omission::beside_default;
@@ -27,6 +30,9 @@ pub struct Scenario {
     /// How many nodes there are; they are named node-0, node-1 and so on, and share the store.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub nodes: u16,
+    /// The seed decides how many nodes there are, from `nodes` up to this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nodes_at_most: Option<u16>,
     /// What each of them is.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "beside_default")]
     pub node: NodePlan,
@@ -151,6 +157,8 @@ impl Default for NodePlan {
 pub struct LinkPlan {
     pub latency_min: ScenarioDuration,
     pub latency_max: ScenarioDuration,
+    /// How long bytes take from one node to another.
+    pub between_nodes: ScenarioDuration,
 }
 
 impl Default for LinkPlan {
@@ -159,6 +167,7 @@ impl Default for LinkPlan {
         Self {
             latency_min: ScenarioDuration(Duration::from_micros(50)),
             latency_max: ScenarioDuration(Duration::from_micros(200)),
+            between_nodes: ScenarioDuration(Duration::from_micros(200)),
         }
     }
 }
@@ -211,11 +220,33 @@ impl Scenario {
         serde_saphyr::to_string(self).expect("it holds names, numbers and lists")
     }
 
+    /// The world of one seed: its nodes and all its faults are planned, the faults in the order in which they strike.
+    #[must_use]
+    pub fn drawn(&self, seed: u64) -> Self {
+        let entropy = Entropy::seeded(seed, NodeId::default());
+        let nodes = entropy.stream("nodes").random_range(self.nodes..=self.nodes_max());
+        let mut faults = self.faults.clone();
+        if let Some(drawn) = self.drawn_faults {
+            faults.extend(drawn.draw(
+                nodes,
+                self.node.store.is_some(),
+                &mut entropy.stream("faults"),
+            ));
+        }
+        faults.sort_by_key(|fault| (fault.at, fault.kind));
+        Self { nodes, nodes_at_most: None, faults, drawn_faults: None, ..self.clone() }
+    }
+
+    fn nodes_max(&self) -> u16 {
+        self.nodes_at_most.unwrap_or(self.nodes)
+    }
+
     /// What may befall the node.
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
         let planned = self.faults.iter().map(|fault| fault.kind);
-        let drawn =
-            self.drawn_faults.map(|_| FaultKind::possible(self.nodes, self.node.store.is_some()));
+        let drawn = self
+            .drawn_faults
+            .map(|_| FaultKind::possible(self.nodes_max(), self.node.store.is_some()));
         planned.chain(drawn.into_iter().flatten()).collect()
     }
 
@@ -223,13 +254,18 @@ impl Scenario {
         if !(1..=NODES_MAX).contains(&self.nodes) {
             return Err(ScenarioError::Nodes { found: self.nodes, limit: NODES_MAX });
         }
+        if !(self.nodes..=NODES_MAX).contains(&self.nodes_max()) {
+            let (found, least) = (self.nodes_max(), self.nodes);
+            return Err(ScenarioError::NodesAtMost { found, least, limit: NODES_MAX });
+        }
         let last = self.nodes - 1;
-        let of_sessions = self
-            .sessions
-            .iter()
-            .map(|session| (format!("session `{}`", session.name), session.node));
-        let of_faults =
-            self.faults.iter().map(|fault| (format!("the fault at {}", fault.at), fault.node));
+        let of_sessions = self.sessions.iter().map(|session| {
+            let other = session.client.listens_at.max(session.client.sends_to);
+            (format!("session `{}`", session.name), session.node.max(other.unwrap_or(0)))
+        });
+        let of_faults = self.faults.iter().map(|fault| {
+            (format!("the fault at {}", fault.at), fault.node.max(fault.peer.unwrap_or(0)))
+        });
         if let Some((member, node)) = of_sessions.chain(of_faults).find(|(_, node)| *node > last) {
             return Err(ScenarioError::NoNode { member, node, last });
         }
@@ -245,13 +281,7 @@ impl Scenario {
         if self.link.latency_min > self.link.latency_max {
             return Err(ScenarioError::Latency);
         }
-        let has_store = self.node.store.is_some();
-        if self.faults.iter().any(|fault| fault.kind.is_of_store() && !has_store) {
-            return Err(ScenarioError::NoStore);
-        }
-        if self.faults.iter().any(|fault| fault.kind.is_of_shared_store() && self.nodes == 1) {
-            return Err(ScenarioError::NotShared);
-        }
+        self.faults.iter().try_for_each(|fault| self.check_fault(fault))?;
         if let Some(DrawnFaults { at_most: found, .. }) = self.drawn_faults
             && !(1..=DRAWN_MAX).contains(&found)
         {
@@ -264,8 +294,23 @@ impl Scenario {
             }
             session.solve_options()?;
             session.check_costs()?;
+            session.check_client()?;
         }
         Ok(())
+    }
+
+    fn check_fault(&self, fault: &NodeFault) -> Result<(), ScenarioError> {
+        let (NodeFault { node, kind, peer, .. }, has_store) = (*fault, self.node.store.is_some());
+        if kind.is_of_store() && !has_store {
+            return Err(ScenarioError::NoStore);
+        }
+        if kind.is_of_swarm() && (self.nodes == 1 || !has_store) {
+            return Err(ScenarioError::NoSwarm { kind: kind.as_str() });
+        }
+        match peer.filter(|peer| *peer == node || !kind.has_peer()) {
+            Some(peer) => Err(ScenarioError::Peer { kind: kind.as_str(), node, peer }),
+            None => Ok(()),
+        }
     }
 }
 
@@ -321,6 +366,11 @@ sessions:
         check(("opens_at", "open_at"), "open_at");
         check(("kind: poisson_2d", "kind: poisson_4d"), "poisson_4d");
         check(("sessions:", "node: { workers: 0 }\nsessions:"), "1 to 64");
+        check(("sessions:", "nodes_at_most: 0\nsessions:"), "nodes_at_most must be 1 to 16");
+        check(("sessions:", "faults: [{ at: 1 s, kind: cut }]\nsessions:"), "several nodes");
+        check(("sessions:", "faults: [{ at: 1 s, kind: crash, peer: 0 }]\nsessions:"), "`peer`");
+        check(("opens_at: 1 ms", "listens_at: 1"), "names node 1");
+        check(("opens_at: 1 ms", "balanced: true"), "returns_after");
     }
 
     #[test]

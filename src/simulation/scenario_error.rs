@@ -24,8 +24,14 @@ pub enum ScenarioError {
     Costs { session: String, member: &'static str, expected: &'static str },
     #[error("faults: a node without `store` has no store to fail")]
     NoStore,
-    #[error("faults: only a store that several nodes share can lose anything")]
-    NotShared,
+    #[error("faults: `{kind}` takes several nodes and a `store`")]
+    NoSwarm { kind: &'static str },
+    #[error("faults: `{kind}` of node {node} cannot have node {peer} as its `peer`")]
+    Peer { kind: &'static str, node: u16, peer: u16 },
+    #[error("nodes_at_most must be {least} to {limit}, found {found}")]
+    NodesAtMost { found: u16, least: u16, limit: u16 },
+    #[error("session `{session}`: other nodes and unnamed updates need client.returns_after")]
+    NoReturn { session: String },
     #[error("drawn_faults.at_most must be 1 to {limit}, found {found}")]
     DrawnFaults { found: u32, limit: u32 },
     #[error("link.latency_min is longer than link.latency_max")]

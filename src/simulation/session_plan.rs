@@ -24,7 +24,7 @@ use crate::solver::options::{MethodName, PreconditionerName, SolveOptions};
 pub struct SessionPlan {
     /// Stands for the session in the trace.
     pub name: String,
-    /// The number of the node that its client talks to.
+    /// The number of the node at which its client opens it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub node: u16,
     pub system: SystemPlan,
@@ -123,6 +123,9 @@ pub struct CostsPlan {
     /// After every so many updates comes a report that contradicts what is known, and must not count.
     #[serde(default, skip_serializing_if = "is_default")]
     pub contradicted_every: u32,
+    /// After every so many updates comes one more that has no name. It is sent once, whatever becomes of it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unnamed_every: u32,
     /// How often they come is drawn from the seed, and whether in bursts, of hot rows, of all magnitudes and
     /// beside contradictions.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -173,6 +176,12 @@ pub struct ClientPlan {
     /// Comes back so long after its connection broke, until it has had all that it came for; without it, it
     /// gives up.
     pub returns_after: Option<ScenarioDuration>,
+    /// The node at which it listens, if that is not where it has opened the session.
+    pub listens_at: Option<u16>,
+    /// The node to which it sends its updates, if that is not where it listens.
+    pub sends_to: Option<u16>,
+    /// It is behind a load balancer: once the session is open, each request goes to a node that is drawn.
+    pub balanced: bool,
 }
 
 /// How long a session waits for a client that comes back.
@@ -186,6 +195,16 @@ const UPDATES_MAX: u64 = 1_000_000;
 const DECADES_MAX: f64 = 100.0;
 
 impl SessionPlan {
+    pub(super) fn check_client(&self) -> Result<(), ScenarioError> {
+        let ClientPlan { listens_at, sends_to, balanced, returns_after, .. } = self.client;
+        let moves = balanced || listens_at.or(sends_to).is_some();
+        let sends_unnamed = self.costs.is_some_and(|costs| costs.unnamed_every > 0);
+        match (moves || sends_unnamed) && returns_after.is_none() {
+            true => Err(ScenarioError::NoReturn { session: self.name.clone() }),
+            false => Ok(()),
+        }
+    }
+
     pub(super) fn check_costs(&self) -> Result<(), ScenarioError> {
         let Some(costs) = self.costs else { return Ok(()) };
         let fault = |member, expected| {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-use crate::ids::{NodeId, SessionId};
+use crate::ids::{NodeId, PublicKey, SessionId};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{
@@ -81,7 +81,17 @@ struct Writer {
     process: u64,
 }
 
-/// Has what nobody could read.
+impl Writer {
+    /// No two processes have the same.
+    fn key(self) -> PublicKey {
+        let mut key = [0; 32];
+        key[..2].copy_from_slice(&self.node.0.to_be_bytes());
+        key[2..10].copy_from_slice(&self.process.to_be_bytes());
+        PublicKey(key)
+    }
+}
+
+/// Has what its owner has released.
 const NOBODY: Writer = Writer { node: NodeId(u16::MAX), process: 0 };
 
 #[derive(Debug, Clone)]
@@ -451,6 +461,13 @@ impl Contents {
     }
 }
 
+impl MountedStore {
+    /// The key that its lease shows.
+    pub fn key(&self) -> PublicKey {
+        self.writer.key()
+    }
+}
+
 impl Storage for MountedStore {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), Unkept> {
         let mut contents = self.store.contents();
@@ -551,6 +568,7 @@ impl Storage for MountedStore {
         contents.check(self.writer)?;
         if self.held.remove(&session).is_some()
             && let Some(kept) = contents.sessions.get_mut(&session)
+            && kept.owner == self.writer
         {
             kept.owner = NOBODY;
         }
@@ -582,11 +600,20 @@ impl Storage for MountedStore {
             host: node.to_string(),
             sessions: lease.sessions,
             lease_left: lease.until.since(now),
-            key: None,
+            key: Some(Writer { node: *node, process: lease.process }.key()),
         };
         let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
         let (own, others) = (peer((&node, &lease)), others.map(peer).collect());
         Ok(Renewal { own, others, is_anew: is_anew || !was_held })
+    }
+
+    fn revoke_lease(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageFault> {
+        let mut contents = self.store.contents();
+        contents.check(self.writer)?;
+        contents.leases.retain(|&node, &mut Lease { process, .. }| {
+            (address_of(node), Writer { node, process }.key()) != (address, key)
+        });
+        Ok(())
     }
 
     fn review(&mut self) -> Result<Unkept, StorageFault> {

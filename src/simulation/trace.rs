@@ -6,8 +6,10 @@ use std::fmt::{self, Write as _};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use crate::ids::SessionId;
+use crate::ids::{NodeId, SessionId, SystemVersion};
+use crate::policy::durability::life_of;
 use crate::protocol::frame::{Frame, FrameBody, XPartial};
+use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::{EventSink, Record};
 use crate::simulation::chronicle::{Chronicle, Told};
@@ -114,6 +116,16 @@ impl Trace {
         };
         let line = Line::Frame { at, who: who.to_owned(), frame };
         self.with(|lines| lines.story.lines.push(line));
+    }
+
+    /// The node that has last accepted updates of a session in the life of this version.
+    pub fn accepted_by(&self, of: SessionId, version: SystemVersion) -> Option<NodeId> {
+        let acceptor = |line: &Line| {
+            let Line::Event(Record { node, event, .. }) = line else { return None };
+            let Event::CostsAccepted { session, system_version, .. } = event else { return None };
+            (*session == of && life_of(system_version.0) == life_of(version.0)).then_some(*node)
+        };
+        self.with(|lines| lines.story.lines.iter().rev().find_map(acceptor))
     }
 
     /// Ends the story; what happens afterwards is no part of it.

@@ -11,6 +11,7 @@ use rand::RngExt;
 use tokio::task::{JoinError, JoinSet};
 
 use crate::ids::NodeId;
+use crate::node::Node;
 use crate::policy::durability::Durability;
 use crate::policy::invariants::Invariant;
 use crate::protocol::timestamp::Timestamp;
@@ -18,25 +19,28 @@ use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::entropy::Entropy;
 use crate::runtime::environment::{Environment, Mishaps};
+use crate::runtime::event::Event;
 use crate::runtime::mistake::Mistake;
-use crate::runtime::recorder::Recorder;
+use crate::runtime::recorder::{Record, Recorder};
 use crate::runtime::stopwatch::WorkCost;
 use crate::runtime::timeline::Timeline;
 use crate::session::opening::{PreparedSession, Refused};
 use crate::simulation::chronicle::Told;
 use crate::simulation::client::Client;
-use crate::simulation::faults::{FaultKind, NodeFault};
+use crate::simulation::faults::FaultKind;
 use crate::simulation::findings::SharedFindings;
 use crate::simulation::findings::{Fault, Findings, Violation};
+use crate::simulation::leftovers::let_go;
 use crate::simulation::machine::{Machine, Parts, Strikes};
 use crate::simulation::machines::Machines;
 use crate::simulation::mishaps::PlannedMishaps;
+use crate::simulation::network::Network;
 use crate::simulation::scenario::Scenario;
 use crate::simulation::scenario_error::ScenarioError;
 use crate::simulation::session_plan::SessionPlan;
 use crate::simulation::store::Store;
 use crate::simulation::system_plan::SystemError;
-use crate::simulation::trace::{Story, Trace};
+use crate::simulation::trace::{Line, Story, Trace};
 use crate::solver::analysis::Analysis;
 use crate::solver::options::SolveOptions;
 use crate::solver::system::LinearSystem;
@@ -46,9 +50,6 @@ const EPOCH: Timestamp = Timestamp { unix_microseconds: 1_735_689_600_000_000 };
 
 /// How long a world goes on after its last client is done.
 const SETTLING: Duration = Duration::from_millis(5);
-
-/// How long a node may need to let go of sessions that are gone.
-const LETTING_GO: Duration = Duration::from_secs(60);
 
 /// What came of a world.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,13 +113,21 @@ fn run_with(
     mistake: Option<Mistake>,
     trace: Trace,
 ) -> Result<(WorldOutcome, Option<Told>), WorldError> {
-    let timeline = Timeline::default();
-    let runtime = || timeline.runtime().expect("it needs nothing from the system");
-    let system = actix::System::with_tokio_rt(runtime);
     let sources = build_engines(scenario, seed)?;
-    let world = World { scenario: scenario.clone(), seed, mistake, trace, timeline };
-    // A task of its own is looked at when something happens to it; what is blocked on, whenever anything does.
-    Ok(system.block_on(async { finished(actix_rt::spawn(world.live(sources)).await) }))
+    Ok(World::new(scenario, seed, mistake, trace).run(|world| world.live(sources)))
+}
+
+/// Starts the nodes of a scenario without its clients, and lets `visitor` talk to their first processes.
+pub fn visit<T: 'static>(
+    scenario: &Scenario,
+    seed: u64,
+    visitor: impl AsyncFnOnce(Vec<Node>) -> T + 'static,
+) -> T {
+    World::new(scenario, seed, None, Trace::default()).run(|world| async move {
+        let machines = world.start_machines();
+        let processes = machines.iter().filter_map(Machine::running);
+        visitor(processes.map(|process| process.node).collect()).await
+    })
 }
 
 /// What a task came to; its panic is ours.
@@ -211,6 +220,18 @@ struct World {
 }
 
 impl World {
+    fn new(scenario: &Scenario, seed: u64, mistake: Option<Mistake>, trace: Trace) -> Self {
+        Self { scenario: scenario.drawn(seed), seed, mistake, trace, timeline: Timeline::default() }
+    }
+
+    /// Lets virtual time pass until `life` is over.
+    fn run<F: Future + 'static>(self, life: impl FnOnce(Self) -> F) -> F::Output {
+        let runtime = || self.timeline.runtime().expect("it needs nothing from the system");
+        let system = actix::System::with_tokio_rt(runtime);
+        // A task of its own is looked at when something happens to it; what is blocked on, whenever anything does.
+        system.block_on(async { finished(actix_rt::spawn(life(self)).await) })
+    }
+
     async fn live(self, sources: Vec<Source>) -> (WorldOutcome, Option<Told>) {
         let Self { scenario, trace, .. } = &self;
         let (clock, entropy) = (self.clock(), Entropy::seeded(self.seed, NodeId::default()));
@@ -229,6 +250,8 @@ impl World {
                 findings: Rc::clone(&findings),
                 asked: None,
                 is_warned: false,
+                is_deleting: false,
+                socket: Default::default(),
                 plan: source.plan.clone(),
                 prepare: Box::new(move || source.prepare().expect("it was made before")),
             })
@@ -258,6 +281,7 @@ impl World {
         clock.sleep(SETTLING).await;
         let told = trace.told(clock.now());
         let story = trace.end();
+        judge_hops(&story, &mut findings.borrow_mut());
         for who in &everybody {
             let fault = (Invariant::ClientsAreServed, "it has not come to its end".to_owned());
             let fault = (!served.contains(who)).then_some(fault);
@@ -291,6 +315,7 @@ impl World {
             let lease = (!is_alone).then_some(store.lease.0);
             Store::new(clock, draws, store.latency.0, lease)
         });
+        let network = Network::new(self.clock(), scenario.nodes, scenario.link.between_nodes.0);
         let machines: Vec<Machine> = (0..scenario.nodes)
             .map(|node| {
                 let mishaps = Arc::new(PlannedMishaps::new(trace.clone(), *mistake));
@@ -300,14 +325,14 @@ impl World {
                     environment,
                     trace: trace.clone(),
                     store: store.clone(),
+                    network: network.clone(),
                     mishaps,
                     is_alone,
                 })
             })
             .collect();
-        let faults = faults(scenario, *seed);
         for (node, machine) in (0..).zip(&machines) {
-            let own = faults.iter().filter(|fault| fault.node == node).copied().collect();
+            let own = scenario.faults.iter().filter(|fault| fault.node == node).copied().collect();
             let machine = machine.clone();
             actix_rt::spawn(async move { machine.suffer(own).await });
         }
@@ -350,52 +375,13 @@ fn config(scenario: &Scenario) -> NodeConfig {
     }
 }
 
-/// The faults of one world, those that are planned and those that are drawn, in the order in which they strike.
-pub fn faults(scenario: &Scenario, seed: u64) -> Vec<NodeFault> {
-    let entropy = Entropy::seeded(seed, NodeId::default());
-    let mut faults = scenario.faults.clone();
-    if let Some(drawn) = scenario.drawn_faults {
-        let (has_store, mut draws) = (scenario.node.store.is_some(), entropy.stream("faults"));
-        faults.extend(drawn.draw(scenario.nodes, has_store, &mut draws));
-    }
-    faults.sort_by_key(|fault| (fault.at, fault.kind));
-    faults
-}
-
-/// Deletes what there is, and tells what is held all the same.
-async fn let_go(machines: &[Machine], clock: &Clock) -> Option<Fault> {
-    let started = clock.now();
-    let mut left = String::new();
-    while clock.now().since(started) < LETTING_GO {
-        let mut holds = None;
-        for machine in machines {
-            holds = holds.or(held_by(machine).await);
+/// Looks at every request that a node was given by another.
+fn judge_hops(story: &Story, findings: &mut Findings) {
+    for line in story.all() {
+        if let Line::Event(Record { node, event: Event::Relayed { hops, .. }, .. }) = line {
+            let fault = (*hops > 1).then(|| format!("a request reaches it by {hops} hops"));
+            let fault = fault.map(|detail| (Invariant::RequestsTakeOneHop, detail));
+            findings.note(&[Invariant::RequestsTakeOneHop], &node.to_string(), fault);
         }
-        let kept = machines.first().map_or(0, Machine::sessions_kept);
-        left = match holds {
-            None if kept == 0 => return None,
-            None => format!("{kept} sessions are kept"),
-            Some(held) => held,
-        };
-        clock.sleep(SETTLING).await;
     }
-    Some((Invariant::NothingIsLeftBehind, left))
-}
-
-/// What a node holds when it has deleted its sessions.
-async fn held_by(machine: &Machine) -> Option<String> {
-    let process = machine.process().await;
-    let deleting = async {
-        for status in process.node.list(usize::MAX).await.unwrap_or_default().sessions {
-            // It may have gone by itself.
-            let _ = process.node.delete(status.session_id).await;
-        }
-        process.node.health().await
-    };
-    let Some(Ok(status)) = machine.ask(&process, deleting).await else {
-        return Some(format!("{} does not answer", machine.name()));
-    };
-    let (running, held) = (status.running_sessions, status.memory_usage_mb);
-    let holds = running > 0 || held > 0.0;
-    holds.then(|| format!("{} has {running} sessions and holds {held} MB", machine.name()))
 }

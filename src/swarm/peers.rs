@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc};
 
 use crate::ids::PublicKey;
 use crate::runtime::links::{ByteStream, Links};
 use crate::runtime::storage::Contact;
 use crate::runtime::tasks::{Spawner, first_of};
+use crate::runtime::watched::Watched;
 use crate::swarm::connection::{CALLS_MAX, Connection, Endpoint, LinkFault, Outbox, PINGS};
 use crate::swarm::message::{Answer, CallId, Message, Reply, Request, Traffic};
 use crate::swarm::pieces::BrokenMessage;
@@ -32,7 +33,7 @@ pub struct Peers {
 struct Link {
     outbox: Outbox,
     /// None while it connects; then whether it takes new calls.
-    state: watch::Sender<Option<Result<(), LinkFault>>>,
+    state: Watched<Option<Result<(), LinkFault>>>,
     calls: Mutex<Calls>,
     /// Told when the last call to a node that leaves is over.
     is_done: Notify,
@@ -81,8 +82,7 @@ impl Peers {
             return Err(LinkFault::LeaseLost);
         }
         let link = self.link(peer, request.task.traffic());
-        // The link itself holds the sender.
-        let _ = link.state.subscribe().wait_for(Option::is_some).await;
+        link.state.find(|state| state.is_some().then_some(())).await;
         let mut call = link.begin_call()?;
         call.link.outbox.send(Message::Ask(call.id, request)).await?;
         call.is_at_peer = true;
@@ -99,7 +99,7 @@ impl Peers {
                 let fault = peers.run(peer, &own, connection).await;
                 peers.endpoint.note_end(Some(peer.address.socket), &fault);
                 lock(&peers.links).remove(&(peer.key, traffic));
-                own.state.send_replace(Some(Err(fault)));
+                own.state.replace(Some(Err(fault)));
                 lock(&own.calls).open.clear();
             });
             link
@@ -112,7 +112,7 @@ impl Peers {
             Ok(stream) => stream,
             Err(fault) => return fault,
         };
-        link.state.send_replace(Some(Ok(())));
+        link.state.replace(Some(Ok(())));
         let mut solutions = HeldSolutions::default();
         let broken = connection.run(stream, |message| link.take(message, &mut solutions));
         let done = async {
@@ -177,7 +177,7 @@ impl Link {
                 }
             }
             Message::Leaving => {
-                self.state.send_replace(Some(Err(LinkFault::Leaving)));
+                self.state.replace(Some(Err(LinkFault::Leaving)));
                 self.hang_up_if_done(&lock(&self.calls));
             }
             Message::Ask(..) | Message::More(_) | Message::Cancel(_) => {

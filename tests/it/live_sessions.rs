@@ -40,7 +40,7 @@ impl Judge {
     }
 }
 
-fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
+pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
     let options = SolveOptions { method, tolerance: TOLERANCE, ..SolveOptions::default() };
     let analysis = Analysis::of(&system);
     let engine = Engine::new(system, analysis, None, options).unwrap();
@@ -54,7 +54,7 @@ fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
     }
 }
 
-fn cost(row: usize, added: f64) -> SourcedDelta {
+pub fn cost(row: usize, added: f64) -> SourcedDelta {
     let mut delta = CostDelta::default();
     delta.edit_rhs(row, Change::Add(added), None);
     SourcedDelta::new(delta, None)
@@ -66,7 +66,7 @@ fn entry(row: usize, col: usize, value: f64, old_value: Option<f64>) -> SourcedD
     SourcedDelta::new(delta, None)
 }
 
-fn accepted(version: u64) -> CostVerdict {
+pub fn accepted(version: u64) -> CostVerdict {
     CostVerdict::Accepted { system_version: SystemVersion(version) }
 }
 

@@ -1,5 +1,8 @@
 //! The same actors in virtual time: what a scenario shows, and that it shows it every time.
 
+mod real_links;
+mod swarm;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
@@ -28,6 +31,7 @@ const SLOW_READERS: &str = include_str!("../../scenarios/slow_readers.yaml");
 const CALM: &str = include_str!("../../scenarios/calm.yaml");
 const HOSTILE_COSTS: &str = include_str!("../../scenarios/hostile_costs.yaml");
 const SWARM_OWNERS: &str = include_str!("../../scenarios/swarm_owners.yaml");
+const SWARM_DAY: &str = include_str!("../../scenarios/swarm_day.yaml");
 const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
 const CRASH: &str = include_str!("../../scenarios/crash.yaml");
 const MIXED_FAULTS: &str = include_str!("../../scenarios/mixed_faults.yaml");
@@ -785,11 +789,11 @@ fn found_by(mistake: Mistake) -> (Invariant, &'static str) {
         Mistake::IgnoresMemoryLimit => (Invariant::MemoryIsBounded, LITTLE_MEMORY),
         Mistake::TakesOverTheLiving => (Invariant::AcknowledgedUpdatesCount, SWARM_OWNERS),
         Mistake::GoesOnWithoutLease => (Invariant::SessionsHaveOneOwner, SWARM_OWNERS),
-        Mistake::RepeatsUnnamedUpdates
-        | Mistake::RelaysOneTooLate
-        | Mistake::RelaysInCircles
-        | Mistake::PassesDrainingOn
-        | Mistake::BelievesForgottenLog => (Invariant::AcknowledgedUpdatesCount, SWARM_OWNERS),
+        Mistake::BelievesForgottenLog => (Invariant::AcknowledgedUpdatesCount, SWARM_OWNERS),
+        Mistake::RepeatsUnnamedUpdates => (Invariant::UpdatesCountOnce, SWARM_DAY),
+        Mistake::RelaysOneTooLate => (Invariant::FramesAreNumbered, SWARM_DAY),
+        Mistake::RelaysInCircles => (Invariant::RequestsTakeOneHop, SWARM_DAY),
+        Mistake::PassesDrainingOn => (Invariant::StreamsGoOn, SWARM_DAY),
     }
 }
 
@@ -833,67 +837,6 @@ fn whatever_befalls_a_node_what_must_hold_does() {
         struck.extend(outcome.faults.into_keys());
     }
     assert_eq!(struck, scenario.fault_kinds(), "what never strikes is not judged");
-}
-
-#[test]
-fn whatever_befalls_a_swarm_what_must_hold_does() {
-    let scenario = Scenario::from_yaml(SWARM_OWNERS).unwrap();
-    let (mut struck, mut looked_at) = (BTreeSet::new(), BTreeSet::new());
-    for seed in 1..=200 {
-        let outcome = world::run(&scenario, seed).unwrap();
-        assert_eq!(outcome.findings.violations, [], "seed {seed}");
-        struck.extend(outcome.faults.into_keys());
-        looked_at.extend(outcome.findings.looks.into_keys());
-    }
-    assert_eq!(struck, scenario.fault_kinds(), "what never strikes is not judged");
-    for invariant in [
-        Invariant::SessionsHaveOneOwner,
-        Invariant::ClocksDecideNothing,
-        Invariant::MinoritiesAreSilent,
-    ] {
-        assert!(looked_at.contains(&invariant), "{invariant}");
-    }
-}
-
-/// The smallest worlds in which something did not hold once, with their seeds.
-#[test]
-fn what_failed_once_holds() {
-    for (seed, world) in [
-        (757, include_str!("cases/worlds/store-away-twice-757.yaml")),
-        (825, include_str!("cases/worlds/back-after-all-was-lost-825.yaml")),
-    ] {
-        let outcome = world::run(&Scenario::from_yaml(world).unwrap(), seed).unwrap();
-        assert_eq!(outcome.findings.violations, [], "seed {seed}");
-    }
-}
-
-/// Three nodes, and one of them dies for good.
-fn death(at_ms: u64) -> String {
-    let sessions = "sessions:
-  - name: grid
-    system: { kind: resistor_grid, side: 6 }
-    costs: { starts_at: 1 ms, every: 50 ms, updates: 12, costs: 2 }
-    client: { returns_after: 1 ms }
-";
-    format!(
-        "name: a node dies\ntime_limit: 100 s\nnodes: 3\n\
-         node: {{ store: {{ durability: sync, latency: 500us, lease: 300 ms }} }}\n{sessions}\
-         faults: [{{ at: {at_ms} ms, kind: crash, lasts: 50 s }}]\n"
-    )
-}
-
-#[test]
-fn a_session_goes_on_at_another_node_as_soon_as_the_lease_of_its_own_has_run_out() {
-    const LEASE: Duration = Duration::from_millis(300);
-    for seed in 1..=500 {
-        let at_ms = 10 + seed;
-        let outcome = run(&death(at_ms), seed);
-        assert_eq!(outcome.findings.violations, [], "seed {seed}");
-        let died = Moment::default().after(Duration::from_millis(at_ms));
-        let next = outcome.trace.frames_of("grid").map(|(at, _)| at).find(|at| *at > died);
-        let waited = next.expect("the client comes back").since(died);
-        assert!(waited < LEASE + Duration::from_millis(100), "seed {seed}: {waited:?}");
-    }
 }
 
 /// The solve takes 2 ms; the node is stopped in its middle.

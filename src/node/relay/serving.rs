@@ -52,10 +52,10 @@ impl Node {
     /// Answers what comes over a connection from whoever has proven to hold `key`, until the connection ends. It ends
     /// before anything is read if no lease shows that key.
     pub async fn serve_link(&self, stream: Box<dyn ByteStream>, key: PublicKey) {
-        let Some(relay) = self.parts.relay.as_ref().filter(|it| !*it.leaving.borrow()) else {
+        let Some(relay) = self.parts.relay.as_ref().filter(|it| !it.leaving.has_begun()) else {
             return;
         };
-        let mut leaving = relay.leaving.subscribe();
+        let _until_it_ends = relay.leaving.hold();
         let Some(peer) = relay.holder_of(key).await else {
             return relay.endpoint.note_end(None, &LinkFault::UnknownKey);
         };
@@ -63,8 +63,7 @@ impl Node {
             let (node, relay) = (Self { caller, hops, ..self.clone() }, Arc::clone(relay));
             actix_rt::spawn(async move { node.serve_call(&relay, task, asker).await });
         };
-        let leaves = async { _ = leaving.wait_for(|is_so| *is_so).await };
-        let fault = answer_calls(&relay.endpoint, stream, leaves, answer).await;
+        let fault = answer_calls(&relay.endpoint, stream, relay.leaving.begun(), answer).await;
         relay.endpoint.note_end(Some(peer.address.socket), &fault);
     }
 

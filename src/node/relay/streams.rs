@@ -63,7 +63,7 @@ impl Node {
         subscription: Subscription,
     ) -> FrameReceiver {
         let Some(relay) = self.parts.relay.clone() else { return frames };
-        let (node, waited_for) = (self.clone(), relay.draining.subscribe());
+        let (node, waited_for) = (self.clone(), relay.draining.hold());
         let resume = move |position, listener| {
             let _as_long_as_the_stream = &waited_for;
             let (node, own) = (node.clone(), Arc::clone(&relay));

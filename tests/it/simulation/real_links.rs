@@ -1,0 +1,99 @@
+//! Simulated links stand for real ones: one conversation gives the same frames over both.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use weir::http::server::{HttpConfig, Running, bind, serve_at};
+use weir::ids::{FrameSequence, NodeId, SystemVersion};
+use weir::node::{NewSession, Node};
+use weir::policy::announcing::UpdateEvery;
+use weir::protocol::ndjson::write_frame;
+use weir::protocol::stream_options::StreamOptions;
+use weir::runtime::config::NodeConfig;
+use weir::runtime::links::tls::TlsLinks;
+use weir::runtime::storage::redis::{Member, RedisStorage};
+use weir::simulation::scenario::Scenario;
+use weir::simulation::world;
+use weir::solver::gallery;
+use weir::solver::options::MethodName;
+use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+
+use super::HEARTBEATS;
+use crate::live_sessions::{accepted, cost, live_session};
+use crate::storage::Redis;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// Opens a session at the first node. Listens, sends, reads and deletes at the second.
+async fn converse(nodes: Vec<Node>) -> Vec<Value> {
+    let (owner, other) = (&nodes[0], &nodes[1]);
+    let new = live_session(gallery::resistor_grid(4, 1).unwrap(), MethodName::Direct);
+    let update_every = UpdateEvery::Every(NonZeroU64::MAX);
+    let stream = StreamOptions { verification_enabled: false, update_every, ..new.stream };
+    let opened = owner.open(NewSession { stream, ..new }).await.unwrap();
+    let (session, socket) = (opened.session, ClientSocket::default());
+    let mut frames = other.subscribe(session, true, Some(FrameSequence(1)), &socket).await.unwrap();
+    let mut read = read_until(&mut frames, "solution").await;
+    for version in 1..=5 {
+        let told = other.apply_costs(session, vec![cost(version as usize, 0.5)]).await.unwrap();
+        assert_eq!(told.verdicts, [accepted(version)]);
+        read.extend(read_until(&mut frames, "convergence_signal").await);
+        assert_eq!(other.solution(session).await.unwrap().system_version, SystemVersion(version));
+    }
+    drop(opened);
+    let (deleted, last) = tokio::join!(other.delete(session), read_until(&mut frames, "end"));
+    deleted.unwrap();
+    read.extend(last);
+    read
+}
+
+/// The frames up to one of this type, without what depends on chance or on a clock.
+async fn read_until(frames: &mut FrameReceiver, last: &str) -> Vec<Value> {
+    let mut read: Vec<Value> = vec![];
+    while read.iter().all(|frame| frame["type"] != last) {
+        for frame in frames.next().await.expect("the stream goes on").frames() {
+            let mut text = vec![];
+            write_frame(&mut text, frame);
+            let mut members: serde_json::Map<_, _> = serde_json::from_slice(&text).unwrap();
+            members.retain(|name, _| {
+                !["session_id", "timestamp", "_ms", "_us"].iter().any(|end| name.ends_with(end))
+            });
+            read.push(members.into());
+        }
+    }
+    read
+}
+
+fn real_node(redis: &Redis) -> (Node, Running) {
+    let socket = bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = socket.local_addr().unwrap().as_socket().unwrap();
+    let links = Arc::new(TlsLinks::generate());
+    let (host, key, lease) = (String::new(), links.key(), Duration::from_secs(10));
+    let member = Member { address, is_encrypted: false, host, run: 1, key, lease };
+    let storage = Box::new(RedisStorage::open(&redis.address(), HOUR, member).unwrap());
+    let config = NodeConfig::for_cores(2);
+    let node = Node::launch_with(&config, NodeId(0), Some(storage), Some(links.clone()), None);
+    let http = HttpConfig { links: Some(links), ..HttpConfig::new(address, 1) };
+    (node.clone(), serve_at(socket, &http, node).unwrap())
+}
+
+#[test]
+fn the_same_conversation_gives_the_same_frames_over_simulated_and_real_links() {
+    let calm = Scenario { nodes: 2, faults: vec![], ..Scenario::from_yaml(HEARTBEATS).unwrap() };
+    let simulated = world::visit(&calm, 1, converse);
+    let redis = Redis::start();
+    let real = actix::System::new().block_on(async {
+        let (nodes, servers): (Vec<_>, Vec<_>) = (0..2).map(|_| real_node(&redis)).unzip();
+        let read = converse(nodes).await;
+        for server in servers {
+            server.drain().await.unwrap();
+        }
+        read
+    });
+    for (real, simulated) in real.iter().zip(&simulated) {
+        assert_eq!(real, simulated);
+    }
+    assert_eq!(real.len(), simulated.len());
+}
