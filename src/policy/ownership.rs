@@ -71,6 +71,11 @@ impl Tenure {
         self.has_others.then_some(since)
     }
 
+    /// Whether others may have taken up sessions of this node without its knowing.
+    pub fn may_be_replaced(&self, now: Duration) -> bool {
+        self.is_doubtful || self.outdated_for(now).is_some()
+    }
+
     /// How long it has to wait before it calls anything kept.
     pub fn silence_left(&self, now: Duration) -> Duration {
         self.silent_until.saturating_sub(now)

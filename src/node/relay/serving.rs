@@ -92,7 +92,7 @@ impl Node {
         match task {
             Task::Answer(session, question) => self.answer_peer(relay, session, question).await,
             Task::Follow(subscription) => {
-                let handle = self.find(Right::Read, subscription.session).await?;
+                let handle = self.find_to_follow(subscription).await?;
                 let (listener, frames) = self.channel(&ClientSocket::at_another_node())?;
                 let is_attached = handle.is_attached;
                 self.attach(Source::Here(handle), subscription, listener).await?;
