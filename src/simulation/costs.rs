@@ -249,6 +249,11 @@ impl CostSender {
             return;
         };
         let life = life_of(version.0);
+        if self.may_have_lost() {
+            // Nobody is left who knows of a later life than the store does.
+            self.kept_in =
+                self.kept_in.min(self.machines.life_of(self.session).unwrap_or_default());
+        }
         let has_two = life < self.kept_in;
         let fault = has_two.then(|| {
             let kept_in = self.kept_in;

@@ -114,6 +114,8 @@ struct Commit {
     done: Moment,
     /// What stood where it wrote.
     before: Vec<(SessionId, Option<Kept>)>,
+    /// The losses that it has made good.
+    mended: BTreeMap<SessionId, Loss>,
 }
 
 /// What happens to a record that is kept.
@@ -329,6 +331,7 @@ impl Contents {
         let undone: Vec<Commit> =
             self.commits.extract_if(.., |commit| is_under_way(commit)).skip(made).collect();
         for commit in undone.into_iter().rev() {
+            self.lost.extend(commit.mended);
             for (session, before) in commit.before {
                 self.put(session, before);
             }
@@ -476,6 +479,7 @@ impl Storage for MountedStore {
         let now = contents.clock.now();
         contents.commits.retain(|commit| commit.done.after(UNSAVED) > now);
         let (mut before, mut unkept) = (vec![], Unkept::new());
+        let mut mended = contents.lost.clone();
         for write in writes {
             let session = write.session();
             if before.iter().all(|(known, _)| *known != session) {
@@ -498,7 +502,8 @@ impl Storage for MountedStore {
         let own = contents.commits.iter().rfind(|commit| commit.node == node);
         let begins = own.map_or(now, |commit| commit.done.max(now));
         let done = begins.after(latency);
-        contents.commits.push(Commit { node, done, before });
+        mended.retain(|session, _| !contents.lost.contains_key(session));
+        contents.commits.push(Commit { node, done, before, mended });
         self.answers_after = done.since(now);
         if unkept.is_empty() { Ok(()) } else { Err(unkept) }
     }
@@ -550,6 +555,7 @@ impl Storage for MountedStore {
             node,
             done: now,
             before: vec![(session, Some(kept.clone()))],
+            mended: BTreeMap::new(),
         });
         let life = kept.life + 1;
         let (updates, whole) = (kept.updates.clone(), Arc::clone(&kept.session));

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use weir::http::server::{HttpConfig, Running, bind, serve_at};
-use weir::ids::{FrameSequence, NodeId, SystemVersion};
-use weir::node::{NewSession, Node};
+use weir::ids::{FrameSequence, NodeId, SessionId};
+use weir::node::{NewSession, Node, Opened};
 use weir::policy::announcing::UpdateEvery;
 use weir::protocol::ndjson::write_frame;
-use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::config::NodeConfig;
 use weir::runtime::links::tls::TlsLinks;
 use weir::runtime::storage::redis::{Member, RedisStorage};
@@ -26,27 +25,52 @@ use crate::storage::Redis;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// Opens a session at the first node. Listens, sends, reads and deletes at the second.
+/// Opens sessions at the first node, and does all else at the second.
 async fn converse(nodes: Vec<Node>) -> Vec<Value> {
     let (owner, other) = (&nodes[0], &nodes[1]);
-    let new = live_session(gallery::resistor_grid(4, 1).unwrap(), MethodName::Direct);
-    let update_every = UpdateEvery::Every(NonZeroU64::MAX);
-    let stream = StreamOptions { verification_enabled: false, update_every, ..new.stream };
-    let opened = owner.open(NewSession { stream, ..new }).await.unwrap();
-    let (session, socket) = (opened.session, ClientSocket::default());
-    let mut frames = other.subscribe(session, true, Some(FrameSequence(1)), &socket).await.unwrap();
+    [follow_a_solve(owner, other).await, change_costs(owner, other).await].concat()
+}
+
+fn session(method: MethodName) -> NewSession {
+    let mut new = live_session(gallery::resistor_grid(4, 1).unwrap(), method);
+    // How often states are checked depends on how long that takes.
+    new.stream.verification_enabled = false;
+    new
+}
+
+async fn follow(node: &Node, session: SessionId) -> FrameReceiver {
+    node.subscribe(session, true, Some(FrameSequence(1)), &ClientSocket::default()).await.unwrap()
+}
+
+/// Every frame of a solve. It is over before, so that none is conflated.
+async fn follow_a_solve(owner: &Node, other: &Node) -> Vec<Value> {
+    let mut new = session("cg".parse().unwrap());
+    (new.stream.live, new.stream.update_every) = (false, UpdateEvery::Every(NonZeroU64::MIN));
+    let Opened { session, frames } = owner.open(new).await.unwrap();
+    read_until(&mut frames.unwrap(), "end").await;
+    let read = read_until(&mut follow(other, session).await, "end").await;
+    assert!(read.len() > 10, "{read:?}");
+    read
+}
+
+/// What a live session says of each change. Its engines are chosen by measured times, so their frames are left out.
+async fn change_costs(owner: &Node, other: &Node) -> Vec<Value> {
+    let Opened { session, frames: first } = owner.open(session(MethodName::Direct)).await.unwrap();
+    let mut frames = follow(other, session).await;
+    drop(first);
     let mut read = read_until(&mut frames, "solution").await;
     for version in 1..=5 {
         let told = other.apply_costs(session, vec![cost(version as usize, 0.5)]).await.unwrap();
         assert_eq!(told.verdicts, [accepted(version)]);
         read.extend(read_until(&mut frames, "convergence_signal").await);
-        assert_eq!(other.solution(session).await.unwrap().system_version, SystemVersion(version));
     }
-    drop(opened);
     let (deleted, last) = tokio::join!(other.delete(session), read_until(&mut frames, "end"));
     deleted.unwrap();
     read.extend(last);
-    read
+    let told = ["session_opened", "solution", "costs_accepted", "convergence_signal", "end"];
+    read.retain(|frame| told.iter().any(|name| frame["type"] == *name));
+    let members = ["type", "system_version", "x", "updates", "converged", "reason"];
+    read.iter().map(|frame| members.map(|name| frame[name].clone()).into()).collect()
 }
 
 /// The frames up to one of this type, without what depends on chance or on a clock.
@@ -58,7 +82,9 @@ async fn read_until(frames: &mut FrameReceiver, last: &str) -> Vec<Value> {
             write_frame(&mut text, frame);
             let mut members: serde_json::Map<_, _> = serde_json::from_slice(&text).unwrap();
             members.retain(|name, _| {
-                !["session_id", "timestamp", "_ms", "_us"].iter().any(|end| name.ends_with(end))
+                !["session_id", "timestamp", "_ms", "performance"]
+                    .iter()
+                    .any(|end| name.ends_with(end))
             });
             read.push(members.into());
         }

@@ -56,6 +56,9 @@ fn what_failed_once_holds() {
     for (seed, world) in [
         (757, include_str!("../cases/worlds/store-away-twice-757.yaml")),
         (825, include_str!("../cases/worlds/back-after-all-was-lost-825.yaml")),
+        (1367, include_str!("../cases/worlds/death-while-writing-again-1367.yaml")),
+        (1038, include_str!("../cases/worlds/latest-life-is-forgotten-1038.yaml")),
+        (817, include_str!("../cases/worlds/back-at-a-former-owner-817.yaml")),
     ] {
         let outcome = world::run(&Scenario::from_yaml(world).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

@@ -1,0 +1,15 @@
+# The store loses everything while the owner stands still for a third of its lease. The client goes to another node.
+# That one knows neither the session nor its owner, and has to wait until the owner has written it again.
+name: the store forgets the lease of a node that stands still for a moment
+time_limit: 10 s
+nodes: 3
+node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
+sessions:
+  - name: grid
+    system: { kind: resistor_grid, side: 5 }
+    costs: { starts_at: 1 ms, every: 50 ms, updates: 12, costs: 1 }
+    client: { returns_after: 1 ms }
+faults:
+  - { at: 390 ms, kind: freeze, lasts: 100 ms }
+  - { at: 402 ms, kind: partition, lasts: 100 ms }
+  - { at: 395 ms, kind: store_loses_all }

@@ -1,0 +1,41 @@
+name: any node answers for any session
+time_limit: 10 s
+nodes: 4
+node:
+  picoseconds_per_nonzero: 100000
+  store:
+    durability: sync
+    latency: 500 us
+    lease: 300 ms
+  workers: 1
+sessions:
+- name: dominant
+  node: 1
+  system:
+    kind: diagonally_dominant
+    unknowns: 30
+    nonzeros: 120
+  method: hybrid
+  client:
+    balanced: true
+    opens_at: 2 ms
+    returns_after: 20 ms
+  costs:
+    starts_at: 3 ms
+    every: 50 ms
+    updates: 4
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    unnamed_every: 2
+faults:
+- node: 1
+  at: 36 ms
+  kind: store_loses_latest
+- node: 1
+  at: 309 ms
+  kind: freeze
+  lasts: 514.116 ms
+- node: 2
+  at: 785 ms
+  kind: power_loss

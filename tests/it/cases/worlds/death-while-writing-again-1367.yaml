@@ -1,0 +1,34 @@
+name: any node answers for any session
+time_limit: 10 s
+nodes: 3
+node:
+  picoseconds_per_nonzero: 100000
+  store:
+    durability: sync
+    latency: 500 us
+    lease: 300 ms
+  workers: 1
+sessions:
+- name: grid
+  system:
+    kind: resistor_grid
+    side: 5
+  method: hybrid
+  client:
+    listens_at: 1
+    returns_after: 10 ms
+    sends_to: 2
+  costs:
+    starts_at: 1 ms
+    every: 40 ms
+    updates: 14
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    unnamed_every: 1
+faults:
+- node: 2
+  at: 1.098 s
+  kind: store_loses_latest
+- at: 1.1003 s
+  kind: crash
