@@ -112,6 +112,8 @@ pub struct SessionStore {
     broken: BTreeMap<SessionId, StorageFault>,
     /// The latest that were forgotten: what is still on its way of them is not to be kept.
     forgotten: VecDeque<SessionId>,
+    /// The latest sessions that others have taken up. What these have sent before they heard of it is not written.
+    given_up: VecDeque<SessionId>,
     is_commit_due: bool,
 }
 
@@ -148,6 +150,7 @@ impl SessionStore {
             owned: BTreeMap::new(),
             broken: BTreeMap::new(),
             forgotten: VecDeque::new(),
+            given_up: VecDeque::new(),
             is_commit_due: false,
         };
         (store, health)
@@ -223,14 +226,7 @@ impl SessionStore {
             (reply_to, KeepDone { ticket, kept })
         });
         let answers: Vec<_> = answers.collect();
-        // Those are none of ours any more.
-        self.broken.retain(|session, fault| {
-            let is_ours = *fault != StorageFault::Replaced;
-            if !is_ours {
-                self.owned.remove(session);
-            }
-            is_ours
-        });
+        self.give_up_replaced();
         let is_failing = !self.broken.is_empty() || self.pending.iter().any(|it| !is_update(it));
         self.health.is_failing.store(is_failing, Ordering::Relaxed);
         // One for each session and commit. A session that is gone needs none.
@@ -242,6 +238,18 @@ impl SessionStore {
             }
         }
         unkept
+    }
+
+    /// Writes nothing more of sessions that others have taken up. The storage would refuse it, and count as failing for
+    /// good. Or it would add it to a later life, once the session is back here.
+    fn give_up_replaced(&mut self) {
+        let replaced = self.broken.extract_if(.., |_, fault| *fault == StorageFault::Replaced);
+        for (session, _) in replaced {
+            self.owned.remove(&session);
+            self.pending.retain(|write| write.session() != session);
+            self.given_up.push_front(session);
+        }
+        self.given_up.truncate(FORGOTTEN_MAX);
     }
 
     fn write(&mut self, writes: Vec<StorageWrite>) -> Unkept {
@@ -416,6 +424,9 @@ impl Handler<Keep> for SessionStore {
             _ if self.forgotten.contains(&session) => {
                 return reply_to.do_send(KeepDone { ticket, kept: Ok(()) });
             }
+            _ if self.given_up.contains(&session) => {
+                return reply_to.do_send(KeepDone { ticket, kept: Err(StorageFault::Replaced) });
+            }
             Kept::Session(record) => {
                 self.broken.remove(&session);
                 let life = durability::life_of(record.checkpoint.version.0);
@@ -566,13 +577,17 @@ impl Handler<TakeUp> for SessionStore {
         if self.waiting.contains_key(&take_up.0) {
             self.commit(ctx);
         }
-        match self.storage.take_up(take_up.0, false)? {
+        let taken_up = match self.storage.take_up(take_up.0, false)? {
             TakenUp::NotYet if self.stands(Tenure::may_take_over, ctx) => {
-                self.storage.take_up(take_up.0, true)
+                self.storage.take_up(take_up.0, true)?
             }
-            TakenUp::Missing if !self.stands(Tenure::may_deny, ctx) => Ok(TakenUp::NotYet),
-            taken_up => Ok(taken_up),
+            TakenUp::Missing if !self.stands(Tenure::may_deny, ctx) => TakenUp::NotYet,
+            taken_up => taken_up,
+        };
+        if matches!(taken_up, TakenUp::Kept(_)) {
+            self.given_up.retain(|session| *session != take_up.0);
         }
+        Ok(taken_up)
     }
 }
 
