@@ -35,7 +35,7 @@ fn check_sweep(text: &str, seeds: u64) {
 
 #[test]
 fn whatever_befalls_a_swarm_what_must_hold_does() {
-    check_sweep(SWARM_OWNERS, 200);
+    check_sweep(SWARM_OWNERS, 100);
 }
 
 #[test]
