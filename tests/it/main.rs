@@ -8,6 +8,7 @@ mod cli_demo;
 mod cli_entries;
 mod cli_solve;
 mod dense_rows;
+mod deploy;
 mod drift;
 mod files;
 mod fuzz;

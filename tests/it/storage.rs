@@ -40,6 +40,11 @@ impl Redis {
         Self::new(false, vec![])
     }
 
+    /// One with these arguments, too.
+    pub fn with_settings(settings: Vec<String>) -> Self {
+        Self::new(false, settings)
+    }
+
     fn with_tls() -> Self {
         Self::new(true, vec![])
     }
@@ -106,7 +111,7 @@ impl Redis {
         }
     }
 
-    /// Whether it answers and has read its log.
+    /// Whether it has read its log and answers, or asks for its password.
     fn is_ready(&self) -> bool {
         let Ok(mut socket) = TcpStream::connect(("127.0.0.1", self.port)) else { return false };
         if self.certificates.is_some() {
@@ -114,7 +119,7 @@ impl Redis {
         }
         let mut answer = [0; 5];
         let answered = socket.write_all(b"PING\r\n").and_then(|()| socket.read_exact(&mut answer));
-        answered.is_ok() && answer == *b"+PONG"
+        answered.is_ok() && matches!(&answer, b"+PONG" | b"-NOAU")
     }
 
     /// Loses its data, while it does not run.

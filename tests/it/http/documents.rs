@@ -148,7 +148,8 @@ fn links_between_documents_lead_somewhere() {
         let text = fs::read_to_string(Path::new(ROOT).join(chapter)).unwrap();
         assert_eq!(anchors(&text)[0], name, "a chapter is named after its title");
     }
-    documents.extend(["README.md", "ARCHITECTURE.md", "benches/README.md"].map(str::to_owned));
+    let others = ["README.md", "ARCHITECTURE.md", "benches/README.md", "deploy/README.md"];
+    documents.extend(others.map(str::to_owned));
     for document in documents {
         let path = Path::new(ROOT).join(&document);
         let text = fs::read_to_string(&path).unwrap();

@@ -27,6 +27,6 @@ mod server;
 mod siege;
 mod streaming;
 mod swarm;
-mod systems;
+pub mod systems;
 mod tls;
 mod websocket;

@@ -56,14 +56,16 @@ impl Process {
         arguments: &[&str],
         log: Option<&str>,
     ) -> Self {
-        let mut child = command
+        command
             .envs(log.map(|level| ("WEIR_LOG", level)))
             .args(["serve", "--bind", &address.to_string()])
-            .args(arguments)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+            .args(arguments);
+        Self::listening(&mut command)
+    }
+
+    /// Runs a command that starts a server, and waits until that listens.
+    pub fn listening(command: &mut Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         let url = line.trim().strip_prefix("weir listens on http");
