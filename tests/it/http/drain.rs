@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::http::client::{Response, get, post_json, try_post_json};
+use crate::http::owner::is_relayed;
 use crate::http::process::Process;
 use crate::http::systems::{endless, poisson};
 
@@ -80,7 +81,9 @@ fn a_draining_server_says_so_and_takes_nothing_new() {
 fn who_changes_a_session_while_its_server_stops_is_told_to_come_back() {
     let folder = tempfile::tempdir().unwrap();
     let store = folder.path().join("store");
-    let mut process = Process::start(&["--store", store.to_str().unwrap()]);
+    // Behind a front, the owner keeps the session.
+    let store = if is_relayed() { "none" } else { store.to_str().unwrap() };
+    let mut process = Process::start(&["--store", store]);
     let address = process.address;
     // Large enough that its solve is mostly out.
     let system = poisson(150, "cg", json!({"live": true}));

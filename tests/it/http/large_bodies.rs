@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::thread::disable_transparent_huge_pages;
 
 use crate::http::client::{Response, get, post_json};
+use crate::http::owner::is_relayed;
 use crate::http::server::TestServer;
 
 const ROWS: usize = 740_000;
@@ -137,7 +138,9 @@ fn the_shortest_tokens_grow_by_no_more_than_stated() {
     // Two bytes of text become twelve in compressed rows while the text is there, seven times its size;
     // the analysis of a symmetric matrix adds nothing that grows with its entries. The size of the text is left for
     // everything else: 7.3 to 7.5 times in all were measured.
-    assert!(grown < 8 * sent, "{grown} bytes at the peak for a body of {sent}");
+    // A front writes a record and a message for the owner, each five times the text. The allocator may keep both.
+    let copies = if is_relayed() { 10 * sent } else { 0 };
+    assert!(grown < 8 * sent + copies, "{grown} bytes at the peak for a body of {sent}");
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod listeners;
 mod nginx;
 mod openapi;
 mod openid_provider;
+mod owner;
 mod pictures;
 pub mod process;
 mod reading;

@@ -1,14 +1,26 @@
-//! The built server as a process of its own.
+//! The built server as a process of its own. In the second pass, one without a store is the front of an [`Owner`].
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
+
+use serde_json::Value;
+
+use crate::http::curl::curl;
+use crate::http::owner::{Owner, is_relayed};
+
+/// Reads the figures of a front that wants a key.
+const OPERATOR_KEY: &str = "weir_operator-of-the-front";
 
 /// A server process; killed when the test is over.
 pub struct Process {
     child: Child,
     /// None of another program's.
     pub address: SocketAddr,
+    /// Where it has said that it listens, with the scheme.
+    origin: String,
+    owner: Option<Box<Owner>>,
 }
 
 impl Process {
@@ -39,7 +51,7 @@ impl Process {
 
     /// Another program of weir, which is to be ended as one.
     pub fn of(child: Child) -> Self {
-        Self { child, address: ([0, 0, 0, 0], 0).into() }
+        Self { child, address: ([0, 0, 0, 0], 0).into(), origin: String::new(), owner: None }
     }
 
     pub fn id(&self) -> u32 {
@@ -56,11 +68,37 @@ impl Process {
         arguments: &[&str],
         log: Option<&str>,
     ) -> Self {
-        command
-            .envs(log.map(|level| ("WEIR_LOG", level)))
-            .args(["serve", "--bind", &address.to_string()])
-            .args(arguments);
-        Self::listening(&mut command)
+        command.envs(log.map(|level| ("WEIR_LOG", level))).args([
+            "serve",
+            "--bind",
+            &address.to_string(),
+        ]);
+        let (store, others) = take_flag("--store", arguments);
+        match store {
+            None | Some("none") if is_relayed() => Self::front(command, &others),
+            _ => Self::listening(command.args(arguments)),
+        }
+    }
+
+    /// Both nodes get the arguments, but only the owner records.
+    fn front(mut command: Command, arguments: &[&str]) -> Self {
+        let owner = Owner::start(arguments);
+        command.args(take_flag("--record", arguments).1);
+        command.args(["--store", &owner.store(), "--max-sessions", "0"]);
+        command.envs(arguments.contains(&"--access").then_some(("WEIR_KEY", OPERATOR_KEY)));
+        let mut front = Self::listening(&mut command);
+        front.owner = Some(Box::new(owner));
+        front
+    }
+
+    /// Checks that a front has opened no session. It has to be asked before it ends.
+    fn check_front(&self) {
+        if self.owner.is_some() && !std::thread::panicking() {
+            let url = format!("{}/api/v1/health", self.origin);
+            let health = curl(&["--insecure", "--oauth2-bearer", OPERATOR_KEY, &url]);
+            let health: Value = serde_json::from_str(&health).unwrap();
+            assert_eq!(health["node"]["opened_sessions_total"], 0, "{health}");
+        }
     }
 
     /// Runs a command that starts a server, and waits until that listens.
@@ -68,14 +106,15 @@ impl Process {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let url = line.trim().strip_prefix("weir listens on http");
-        let address = url.and_then(|url| url.trim_start_matches('s').strip_prefix("://"));
-        let address = address.unwrap_or_else(|| panic!("{line:?}")).parse().unwrap();
-        Self { child, address }
+        let origin = line.trim().strip_prefix("weir listens on ");
+        let origin = origin.unwrap_or_else(|| panic!("{line:?}")).to_owned();
+        let address = origin.split_once("://").unwrap().1.parse().unwrap();
+        Self { child, address, origin, owner: None }
     }
 
     /// Sends a signal, such as `-TERM`.
     pub fn signal(&self, name: &str) {
+        self.check_front();
         let id = self.child.id().to_string();
         let status = Command::new("kill").args([name, &id]).status().unwrap();
         assert!(status.success());
@@ -83,6 +122,7 @@ impl Process {
 
     /// Ends it at once, wherever it is.
     pub fn kill(&mut self) {
+        self.check_front();
         self.child.kill().unwrap();
         self.wait().unwrap();
     }
@@ -90,6 +130,7 @@ impl Process {
     /// Waits for its end, and checks that nothing in it has panicked.
     pub fn wait(&mut self) -> std::io::Result<ExitStatus> {
         let status = self.child.wait();
+        self.owner = None;
         let mut said = String::new();
         if let Some(mut stderr) = self.child.stderr.take() {
             let _ = stderr.read_to_string(&mut said);
@@ -106,7 +147,18 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        // A failed check must not leave the process running.
+        let checked = catch_unwind(AssertUnwindSafe(|| self.check_front()));
         let _ = self.child.kill();
         let _ = self.wait();
+        checked.unwrap_or_else(|panic| resume_unwind(panic));
+    }
+}
+
+/// The value of a flag, and the arguments without the two.
+fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a str>) {
+    match arguments.iter().position(|argument| *argument == flag) {
+        Some(at) => (Some(arguments[at + 1]), [&arguments[..at], &arguments[at + 2..]].concat()),
+        None => (None, arguments.to_vec()),
     }
 }

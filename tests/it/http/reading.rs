@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use weir::solver::gallery;
 
 use crate::http::client::{Response, get, post_json, request};
+use crate::http::owner::without_durability;
 use crate::http::server::TestServer;
 use crate::http::streaming::MENDED;
 use crate::http::systems::{endless, poisson};
@@ -129,7 +130,7 @@ fn a_session_and_a_change_are_answered_for_when_they_are_solved() {
     let expected = json!({
         "type": "cost_acknowledgement", "status": "accepted", "system_version": 1, "settled": true,
     });
-    assert_eq!(accepted, expected);
+    assert_eq!(without_durability(accepted), expected);
     assert_close(&read(&server, &session, "")["x"], &[2.0, 1.0]);
 
     let wrong = json!({"delta_costs": {"indices": [2], "values": [2]}});

@@ -1,13 +1,16 @@
-//! A server in process, on a thread and a port of its own.
+//! A server in process, on a thread and a port of its own. In the second pass it is the front of an [`Owner`].
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, Once, mpsc};
+use std::sync::{Arc, Mutex, Once, mpsc};
 use std::thread::JoinHandle;
 
-use weir::http::server::{HttpConfig, serve};
+use weir::http::server::{HttpConfig, bind, serve_at};
 use weir::ids::NodeId;
 use weir::node::Node;
 use weir::runtime::config::NodeConfig;
+use weir::runtime::links::tls::TlsLinks;
+
+use crate::http::owner::{Owner, is_relayed};
 
 /// What panicked, on whatever thread. A server goes on after most panics, and a test would not see them.
 static PANICS: Mutex<Vec<String>> = Mutex::new(vec![]);
@@ -29,7 +32,9 @@ pub struct TestServer {
     /// For clients that take one: `http://` or `https://` and where it listens.
     origin: String,
     stop: Option<tokio::sync::oneshot::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
+    /// Tells how many sessions the node has opened.
+    thread: Option<JoinHandle<u64>>,
+    owner: Option<Owner>,
 }
 
 impl TestServer {
@@ -44,20 +49,32 @@ impl TestServer {
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);
         let mut node = NodeConfig::for_cores(2);
         change(&mut http, &mut node);
-        let (started, address) = mpsc::channel();
+        let socket = bind(http.bind).unwrap();
+        let address = socket.local_addr().unwrap().as_socket().unwrap();
+        let owner = is_relayed().then(|| Owner::with(&node));
+        let storage = owner.as_ref().map(|owner| {
+            node.running_sessions_max = 0;
+            let links = http.links.insert(Arc::new(TlsLinks::generate()));
+            owner.storage(address, http.tls.is_some(), links.key())
+        });
+        let (started, has_started) = mpsc::channel();
         let (stop, stopped) = tokio::sync::oneshot::channel();
         let scheme = if http.tls.is_some() { "https" } else { "http" };
         let thread = std::thread::spawn(move || {
             actix::System::new().block_on(async move {
-                let running = serve(&http, Node::launch(&node, NodeId(0))).unwrap();
-                started.send(running.address).unwrap();
+                let links = http.links.clone().map(|links| links as _);
+                let node = Node::launch_with(&node, NodeId(0), storage, links, None);
+                node.restore().await.unwrap();
+                let running = serve_at(socket, &http, node.clone()).unwrap();
+                started.send(()).unwrap();
                 let _ = stopped.await;
                 running.drain().await.unwrap();
-            });
+                node.health().await.unwrap().opened_sessions_total
+            })
         });
-        let address = address.recv().expect("the server starts");
+        has_started.recv().expect("the server starts");
         let origin = format!("{scheme}://{address}");
-        Self { address, origin, stop: Some(stop), thread: Some(thread) }
+        Self { address, origin, stop: Some(stop), thread: Some(thread), owner }
     }
 
     /// The address of `path`, for clients that take one.
@@ -77,7 +94,11 @@ impl Drop for TestServer {
         if let Some(thread) = self.thread.take() {
             let ended = thread.join();
             if !std::thread::panicking() {
-                assert!(ended.is_ok(), "the server ended well");
+                let opened = ended.expect("the server ended well");
+                assert!(
+                    self.owner.is_none() || opened == 0,
+                    "the front has opened {opened} sessions"
+                );
                 assert_eq!(*PANICS.lock().unwrap(), Vec::<String>::new());
             }
         }

@@ -275,6 +275,7 @@ fn files_that_cannot_be_used_change_nothing_and_are_told_of_once() {
     other.curl(&[&url]);
     server.signal("-TERM");
     let said: Vec<String> = server.stderr().lines().map(Result::unwrap).collect();
+    assert!(server.wait().unwrap().success());
     let told: Vec<&String> = said.iter().filter(|line| line.contains("WARN")).collect();
     assert_eq!(told.len(), 3, "{said:?}");
     let name = certificate.path.to_str().unwrap();

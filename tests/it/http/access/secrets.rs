@@ -68,6 +68,7 @@ fn what_callers_show_is_written_down_nowhere() {
     assert!(answer.status.success());
     server.signal("-TERM");
     let said = logged.join().unwrap().unwrap();
+    assert!(server.wait().unwrap().success());
     assert!(said.contains("TRACE"), "{said}");
     seen.extend([said, fs::read_to_string(recording).unwrap()]);
     for secret in [&key.key, unknown, link] {

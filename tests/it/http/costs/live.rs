@@ -6,6 +6,7 @@ use weir::solver::system::LinearSystem;
 
 use super::{curl, pointers, refused};
 use crate::http::client::{get, post_json, request};
+use crate::http::owner::without_durability;
 use crate::http::server::TestServer;
 use crate::support::{dense_of, dense_solution};
 
@@ -124,7 +125,7 @@ fn the_plans_update_counts_from_the_version_that_it_is_told() {
         "type": "cost_acknowledgement", "session_id": session, "status": "accepted",
         "system_version": 1,
     });
-    assert_eq!((status, &answer), (200, &expected));
+    assert_eq!((status, without_durability(answer)), (200, expected));
 
     let x = settled(&server, session, 1);
     let mut expected = vec![0.1; order];

@@ -1,0 +1,91 @@
+//! The second pass of these tests, in which clients ask a node that owns no session.
+//!
+//! With `RELAYED` set, a server without a store of its own becomes a front: it shares a Redis with an [`Owner`], and has
+//! no room. So the owner opens every session, and the front relays. The tests are the same.
+
+use std::net::SocketAddr;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+use weir::ids::PublicKey;
+use weir::runtime::config::NodeConfig;
+use weir::runtime::storage::Storage;
+use weir::runtime::storage::redis::{Member, RedisStorage};
+
+use crate::http::process::Process;
+use crate::storage::Redis;
+
+/// That of `weir serve`.
+const LEASE: Duration = Duration::from_secs(3);
+
+/// Whether this is the second pass.
+pub fn is_relayed() -> bool {
+    std::env::var_os("RELAYED").is_some()
+}
+
+/// An acknowledgement as a server without a store gives it. The owner has a store, so it must name a durability.
+pub fn without_durability(mut answer: Value) -> Value {
+    if is_relayed() {
+        assert!(matches!(answer["durability"].as_str(), Some("pending" | "kept")), "{answer}");
+        let members = answer.as_object_mut().unwrap();
+        members.retain(|name, _| name != "durability" && name != "kept_within_ms");
+    }
+    answer
+}
+
+/// The node behind a front, and their Redis. Dropping it drains it, and checks that it ends well.
+pub struct Owner {
+    process: Process,
+    redis: Redis,
+}
+
+impl Owner {
+    /// One with these arguments of `weir serve`.
+    pub fn start(arguments: &[&str]) -> Self {
+        let redis = Redis::with_settings(vec!["--appendfsync".into(), "no".into()]);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        command.args(["serve", "--port", "0", "--store", &redis.address()]).args(arguments);
+        Self { process: Process::listening(&mut command), redis }
+    }
+
+    /// One with these settings.
+    pub fn with(node: &NodeConfig) -> Self {
+        let NodeConfig { stall_limit, session_duration_max, history_bytes_max, .. } = *node;
+        let usual = NodeConfig::for_cores(2);
+        let passed = NodeConfig { stall_limit, session_duration_max, history_bytes_max, ..usual };
+        assert_eq!(*node, passed, "each setting that a test changes needs its flag here");
+        Self::start(&[
+            &format!("--workers={}", node.workers),
+            &format!("--stall-limit={}ms", stall_limit.as_millis()),
+            &format!("--max-session-duration={}ms", session_duration_max.as_millis()),
+            &format!("--history={history_bytes_max}B"),
+        ])
+    }
+
+    /// The `--store` of a front.
+    pub fn store(&self) -> String {
+        self.redis.address()
+    }
+
+    /// The same for a front in this process.
+    pub fn storage(
+        &self,
+        address: SocketAddr,
+        is_encrypted: bool,
+        key: PublicKey,
+    ) -> Box<dyn Storage> {
+        let member =
+            Member { address, is_encrypted, host: "front".into(), run: 1, lease: LEASE, key };
+        Box::new(RedisStorage::open(&self.store(), Duration::from_secs(3_600), member).unwrap())
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.process.signal("-TERM");
+            assert!(self.process.wait().unwrap().success(), "the owner ends well");
+        }
+    }
+}
