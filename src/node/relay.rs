@@ -36,6 +36,7 @@ use crate::swarm::connection::{Endpoint, LinkFault};
 use crate::swarm::message::{Answer, Question, Reply, Request, Task};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::peers::{Call, Peers};
+use room::Transit;
 use search::{Owner, Search};
 
 /// What a node of a swarm has to reach the others.
@@ -45,6 +46,7 @@ pub struct Relay {
     spawner: Spawner,
     store: Store,
     config: NodeConfig,
+    transit: Transit,
     /// Where sessions were found last.
     routes: Mutex<BTreeMap<SessionId, Contact>>,
     /// Begins when the node drains. Each stream to a client holds it up.
@@ -130,6 +132,7 @@ impl Relay {
             spawner,
             store,
             config: config.clone(),
+            transit: Transit::default(),
             routes,
             draining,
             leaving,

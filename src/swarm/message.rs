@@ -10,6 +10,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::{Caller, Right};
@@ -22,7 +23,7 @@ use crate::session::messages::{Challenge, CostVerdicts, Reading, Verification};
 use crate::session::question::{EntriesQuestion, EntriesState, SessionPicture};
 use crate::session::solve::SourcedDelta;
 use crate::swarm::node_error::NodeError;
-use crate::swarm::pieces::BrokenMessage;
+use crate::swarm::pieces::{BrokenMessage, PIECE_BYTES_MAX};
 
 /// Of these messages. Nodes understand each other if their versions differ by one at most.
 pub const VERSION: u32 = 1;
@@ -66,8 +67,7 @@ pub enum Task {
     /// Answered by [`Answer::Session`], and then by frames if the session is attached to its listener.
     Open {
         /// A [`SessionRecord`](crate::protocol::record::SessionRecord) under the id 0.
-        #[serde(with = "serde_bytes")]
-        record: Vec<u8>,
+        record: Arc<ByteBuf>,
         warnings: Vec<Warning>,
     },
     /// Take up a session that the asker has let go of.
@@ -204,6 +204,10 @@ impl Write for Limited {
     fn write_all(&mut self, more: &[u8]) -> io::Result<()> {
         if self.bytes.len() + more.len() > self.bytes_max {
             return Err(io::ErrorKind::WriteZero.into());
+        }
+        if more.len() > PIECE_BYTES_MAX {
+            // Otherwise the few bytes behind a record would have all of it copied once more.
+            self.bytes.reserve(more.len() + PIECE_BYTES_MAX);
         }
         self.bytes.extend_from_slice(more);
         Ok(())

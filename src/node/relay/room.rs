@@ -1,9 +1,12 @@
 //! Has a session for which this node has no room opened, or taken up, by the node that has most.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use serde_bytes::ByteBuf;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::ids::SessionId;
 use crate::node::messages::{NotOpened, OpenSession, Release};
@@ -22,11 +25,31 @@ use crate::stream::frame_channel::ClientSocket;
 use crate::swarm::message::{Answer, Subscription, Task};
 use crate::swarm::node_error::NodeError;
 
+/// Of the new sessions that are on their way to other nodes: 256 MiB. Each is held twice while it is written.
+const TRANSIT_KIBIBYTES_MAX: u32 = 256 << 10;
+
+/// Memory for new sessions that wait for another node. They count neither as bodies nor as sessions here.
+pub(super) struct Transit(Semaphore);
+
+impl Default for Transit {
+    fn default() -> Self {
+        Self(Semaphore::new(TRANSIT_KIBIBYTES_MAX as usize))
+    }
+}
+
+impl Transit {
+    /// None if too much is under way. A session that is larger than the limit goes alone.
+    fn reserve(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
+        let kibibytes = bytes.div_ceil(1_024).min(TRANSIT_KIBIBYTES_MAX.into());
+        self.0.try_acquire_many(kibibytes as u32).ok()
+    }
+}
+
 impl Node {
     /// Has another node open what this one has refused. What was relayed is not relayed again.
     ///
     /// # Errors
-    /// The refusal of this node, if no other one has room.
+    /// The refusal of this node, if no other one has room or too much is in [`Transit`].
     pub(in crate::node) async fn open_elsewhere(
         &self,
         not_opened: NotOpened,
@@ -38,6 +61,7 @@ impl Node {
             return Err(refused.into());
         };
         let OpenSession { tenant, mut engine, stream, warnings, listener, checkpoint, .. } = *open;
+        let _reserved = relay.transit.reserve(engine.memory_bytes()).ok_or(refused)?;
         let peers = self.peers_with_room(relay, overload, engine.memory_bytes()).await;
         if peers.is_empty() {
             return Err(refused.into());
@@ -46,12 +70,15 @@ impl Node {
         let write = move || {
             let checkpoint = checkpoint.map_or_else(|| Checkpoint::of(&mut engine), |it| *it);
             let (session, options) = (SessionId::from_bits(0), engine.options().clone());
+            // The record would be a third copy of the system.
+            drop(engine);
             SessionRecord { session, tenant, opened_at, is_attached, options, stream, checkpoint }
                 .to_bytes()
         };
         let record = self.parts.environment.aside(write).await.map_err(|_| NodeError::Stopped)?;
+        let record = Arc::new(ByteBuf::from(record));
         for peer in peers {
-            let task = Task::Open { record: record.clone(), warnings: warnings.clone() };
+            let task = Task::Open { record: Arc::clone(&record), warnings: warnings.clone() };
             match self.call(relay, peer, task).await {
                 Ok((Answer::Session(session), call)) => {
                     relay.remember_owner(session, peer);
@@ -78,7 +105,7 @@ impl Node {
     /// Opens what another node has no room for.
     pub(super) async fn open_for_peer(
         &self,
-        record: Vec<u8>,
+        record: Arc<ByteBuf>,
         warnings: Vec<Warning>,
     ) -> Result<Opened, NodeError> {
         let prepared = self.parts.environment.aside(move || prepare(&record, warnings)).await;
@@ -144,4 +171,18 @@ fn prepare(record: &[u8], warnings: Vec<Warning>) -> Option<NewSession> {
         warnings,
         listener: is_attached.then(ClientSocket::at_another_node),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sessions_in_transit_share_a_limit_and_a_larger_one_goes_alone() {
+        let transit = Transit::default();
+        let held = [100 << 20; 3].map(|bytes| transit.reserve(bytes));
+        assert!(matches!(held, [Some(_), Some(_), None]));
+        drop(held);
+        assert!(matches!([1 << 40, 1].map(|bytes| transit.reserve(bytes)), [Some(_), None]));
+    }
 }
