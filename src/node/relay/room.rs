@@ -68,7 +68,9 @@ impl Node {
         }
         let (is_attached, opened_at) = (listener.is_some(), relay.clock().wall());
         let write = move || {
-            let checkpoint = checkpoint.map_or_else(|| Checkpoint::of(&mut engine), |it| *it);
+            let mut checkpoint = checkpoint.map_or_else(|| Checkpoint::of(&mut engine), |it| *it);
+            // The owner has to tell the client that its guess was replaced, and to count changes of `x` from it.
+            checkpoint.x = engine.take_replaced_guess().unwrap_or(checkpoint.x);
             let (session, options) = (SessionId::from_bits(0), engine.options().clone());
             // The record would be a third copy of the system.
             drop(engine);

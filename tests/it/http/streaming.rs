@@ -61,6 +61,14 @@ fn the_mended_example_streams_to_its_solution() {
 }
 
 #[test]
+fn a_client_is_told_that_its_guess_was_replaced() {
+    let server = TestServer::start();
+    let body = r#"{"matrix": [[4, 1], [1, 3]], "vector": [0, 0], "initial_guess": [1, 2]}"#;
+    let told = post_json(server.address, "/api/v1/solve-stream", body).text();
+    assert!(told.contains("the initial guess is replaced by zero"), "{told}");
+}
+
+#[test]
 fn events_carry_the_same_frames_under_ids_of_their_own() {
     let server = TestServer::start();
     let headers = [("content-type", "application/json"), ("accept", "text/event-stream")];
