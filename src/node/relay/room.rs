@@ -20,6 +20,7 @@ use crate::runtime::storage::{Contact, NodeAddress, Peer};
 use crate::session::messages::OpenRefused;
 use crate::session::opening::PreparedSession;
 use crate::solver::analysis::Analysis;
+use crate::solver::engine::Engine;
 use crate::solver::system::LinearSystem;
 use crate::stream::frame_channel::ClientSocket;
 use crate::swarm::message::{Answer, Subscription, Task};
@@ -60,7 +61,9 @@ impl Node {
         else {
             return Err(refused.into());
         };
-        let OpenSession { tenant, mut engine, stream, warnings, listener, checkpoint, .. } = *open;
+        let OpenSession { tenant, engine, stream, warnings, listener, checkpoint, .. } = *open;
+        // That copy was for the store of this node.
+        drop(checkpoint);
         let _reserved = relay.transit.reserve(engine.memory_bytes()).ok_or(refused)?;
         let peers = self.peers_with_room(relay, overload, engine.memory_bytes()).await;
         if peers.is_empty() {
@@ -68,12 +71,8 @@ impl Node {
         }
         let (is_attached, opened_at) = (listener.is_some(), relay.clock().wall());
         let write = move || {
-            let mut checkpoint = checkpoint.map_or_else(|| Checkpoint::of(&mut engine), |it| *it);
-            // The owner has to tell the client that its guess was replaced, and to count changes of `x` from it.
-            checkpoint.x = engine.take_replaced_guess().unwrap_or(checkpoint.x);
             let (session, options) = (SessionId::from_bits(0), engine.options().clone());
-            // The record would be a third copy of the system.
-            drop(engine);
+            let checkpoint = as_asked(*engine);
             SessionRecord { session, tenant, opened_at, is_attached, options, stream, checkpoint }
                 .to_bytes()
         };
@@ -156,6 +155,15 @@ impl Node {
         offers.sort_by_key(|(room, peer)| (Reverse(room.rank(overload)), peer.address.socket));
         offers.into_iter().map(|(_, peer)| peer).collect()
     }
+}
+
+/// The system and the guess as the client gave them. The matrix is not copied.
+fn as_asked(mut engine: Engine) -> Checkpoint {
+    // The owner has to tell the client that its guess was replaced, and to count changes of `x` from it.
+    let x = engine.take_replaced_guess().unwrap_or_else(|| engine.solution().to_vec());
+    let (matrix, rhs) = engine.into_system().into_parts();
+    let (version, accepted) = Default::default();
+    Checkpoint { matrix, rhs, x, version, accepted }
 }
 
 /// None only if the two nodes do not agree on what can be solved: the asker has prepared the same session.

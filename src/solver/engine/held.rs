@@ -200,6 +200,11 @@ impl Engine {
         self.held.as_ref().map_or(&self.system, |held| &held.given)
     }
 
+    /// Gives up the solve, and leaves its [`system`](Self::system) without a copy.
+    pub fn into_system(self) -> LinearSystem {
+        self.held.map_or(self.system, |held| held.given)
+    }
+
     pub fn analysis(&self) -> &Analysis {
         self.held.as_ref().map_or(&self.analysis, |held| &held.analysis)
     }
