@@ -26,6 +26,11 @@ await withPage(async page => {
     const heights = await page.evaluate(() => [...picture.heights]);
     return { x, off: Math.max(...heights.map((height, node) => Math.abs(height - x[node]))) };
   };
+  /** Nodes and lines move until the server has answered. */
+  const undo = async () => {
+    await page.click('#undo');
+    await page.waitForFunction(() => !hand.added.size && !hand.opened.size);
+  };
   const opened = await compared();
 
   // A node is pulled up, and is where the pointer is.
@@ -67,7 +72,7 @@ await withPage(async page => {
     programs[language] = { moved: x[node] - before[node], printed_x: printed.includes(String(x[node])) };
     before = x;
   }
-  await page.click('#undo');
+  await undo();
   const undone = await compared();
 
   // A line is clicked; where it was there is none in the matrix.
@@ -91,7 +96,7 @@ await withPage(async page => {
   const closed = await coupling();
   const spot = onPage(middle, corner);
   await page.mouse.click(spot.x, spot.y);
-  await page.waitForFunction(() => hand.opened.size === 1);
+  await page.waitForFunction(edge => hand.opened.has(edge), edge);
   const cut = await compared();
   const clicked = { off: cut.off, moved: Math.max(...cut.x.map((x, at) => Math.abs(x - undone.x[at]))), closed, open: await coupling() };
 
@@ -121,7 +126,7 @@ await withPage(async page => {
 
   // And with a finger, on a phone.
   await page.setViewportSize({ width: 390, height: 844 });
-  await page.click('#undo');
+  await undo();
   await page.evaluate(() => scrollTo(0, 0));
   const flat = await compared();
   const finger = await page.context().newCDPSession(page);
