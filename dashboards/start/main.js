@@ -97,8 +97,8 @@ const hear = {
   end({ reason, detail }) {
     if (reason === 'draining') return;
     const canBegin = Boolean(own?.again || own?.example);
-    // It was out of sight for too long.
-    if (canBegin && ['listener_gone', 'unknown'].includes(reason)) return attempt(beginAgain);
+    // It was out of sight for too long, or no server has it any more.
+    if (canBegin && ['listener_gone', 'lost', 'unknown'].includes(reason)) return attempt(beginAgain);
     if (reason !== 'converged') tell('This session has ended.', sentence(detail), true);
     letGo();
     $('take').hidden = true;

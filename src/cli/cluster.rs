@@ -18,7 +18,7 @@ use crate::runtime::clock::Clock;
 /// How often it is looked whether all are there.
 const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
 
-/// Start several servers that take over each other's sessions
+/// Start several servers that answer for and take over each other's sessions
 ///
 /// Starts a Redis, if one is installed, and three servers that share it, and says how to see one of them die. All end
 /// with this command. On several machines, run `weir serve --store redis://HOST` on each.
@@ -90,7 +90,7 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<Started>, String> {
         addresses.push((node.child.id(), address));
         started.push(node);
     }
-    describe(&addresses, arguments.lease);
+    describe(&addresses);
     Ok(started)
 }
 
@@ -150,7 +150,7 @@ fn start_node(
     }
 }
 
-fn describe(nodes: &[(u32, String)], lease: Duration) {
+fn describe(nodes: &[(u32, String)]) {
     say!("{} servers share a Redis:\n", nodes.len());
     for (process, address) in nodes {
         say!("  {address}   process {process}");
@@ -167,7 +167,7 @@ fn describe(nodes: &[(u32, String)], lease: Duration) {
     }
     let (_, last) = others.last().unwrap_or(&nodes[0]);
     say!(
-        "\nWithin {lease:?} one of them goes on with the session, and the others say which. {last}/api/v1/swarm lists \
+        "\nOne of them goes on with the session, and every server answers for it. {last}/api/v1/swarm lists \
          all servers. Ctrl-C ends them."
     );
 }

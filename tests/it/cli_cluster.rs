@@ -23,14 +23,14 @@ fn start(arguments: &[&str]) -> (Process, String) {
 }
 
 #[test]
-fn a_cluster_starts_and_its_commands_show_a_session_that_outlives_its_server() {
+fn a_cluster_starts_and_its_commands_show_a_session_at_every_server_that_is_left() {
     let (mut cluster, said) = start(&[]);
     assert!(said.starts_with("3 servers share a Redis:\n"), "{said}");
     let commands: Vec<&str> = said.lines().filter(|line| line.starts_with("  ")).skip(3).collect();
     let script = format!("set -e\n{}", commands.join("\n"));
     let output = Command::new("sh").args(["-c", &script]).output().unwrap();
     let answer = String::from_utf8(output.stdout).unwrap();
-    assert!(answer.contains("\"x\":[0.0909"), "{said}\n{answer}");
+    assert_eq!(answer.matches("\"x\":[0.0909").count(), 2, "{said}\n{answer}");
     cluster.signal("-INT");
     assert_eq!(cluster.wait().unwrap().code(), Some(0));
 }

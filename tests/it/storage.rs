@@ -305,17 +305,13 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const LEASE: Duration = Duration::from_millis(300);
 
 /// A node that serves at this port, or the next run of one.
+fn member(port: u16, run: u64) -> Member {
+    let (address, key) = (([127, 0, 0, 1], port).into(), PublicKey([run as u8; 32]));
+    Member { address, key, is_encrypted: false, host: "test".to_owned(), run, lease: LEASE }
+}
+
 fn node(redis: &Redis, port: u16, run: u64) -> RedisStorage {
-    let address = ([127, 0, 0, 1], port).into();
-    let member = Member {
-        key: PublicKey([0; 32]),
-        address,
-        is_encrypted: false,
-        host: "test".to_owned(),
-        run,
-        lease: LEASE,
-    };
-    RedisStorage::open(&redis.address(), HOUR, member).unwrap()
+    RedisStorage::open(&redis.address(), HOUR, member(port, run)).unwrap()
 }
 
 fn whole(session: SessionId, life: u64) -> StorageWrite {
@@ -354,17 +350,8 @@ fn a_redis_is_connected_to_again_and_what_nobody_goes_on_with_vanishes() {
     let kept = storage.take_up(session, false).unwrap().kept().unwrap();
     assert_eq!((kept.session, kept.updates), (vec![9; 4], vec![vec![2; 3]]));
 
-    let address = ([127, 0, 0, 1], 2).into();
-    let member = Member {
-        key: PublicKey([0; 32]),
-        address,
-        is_encrypted: false,
-        host: String::new(),
-        run: 1,
-        lease: LEASE,
-    };
     let brief = Duration::from_millis(1);
-    let mut storage = RedisStorage::open(&redis.address(), brief, member).unwrap();
+    let mut storage = RedisStorage::open(&redis.address(), brief, member(2, 1)).unwrap();
     let session = SessionId::from_random_bits(2);
     storage.commit(&[whole(session, 0)]).unwrap();
     while storage.take_up(session, true).unwrap() != TakenUp::Missing {}
@@ -374,13 +361,10 @@ fn a_redis_is_connected_to_again_and_what_nobody_goes_on_with_vanishes() {
 #[test]
 fn of_two_nodes_one_owns_a_session_and_the_other_writes_nothing() {
     let redis = Redis::start();
-    // Who connects to it is accepted, whether or not it sleeps.
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let (mut first, mut second) = (node(&redis, port, 1), node(&redis, 2, 1));
+    let (mut first, mut second) = (node(&redis, 1, 1), node(&redis, 2, 1));
     let [session, other] = [1, 2].map(SessionId::from_random_bits);
     first.commit(&[whole(session, 0), whole(other, 0), updates(session, 1)]).unwrap();
-    let owner = NodeAddress { socket: ([127, 0, 0, 1], port).into(), is_encrypted: false };
+    let owner = NodeAddress { socket: member(1, 1).address, is_encrypted: false };
     assert_eq!(second.take_up(session, true).unwrap(), TakenUp::Elsewhere(owner));
     let renewal = second.renew_lease().unwrap();
     assert_eq!((renewal.others[0].address, renewal.others.len()), (owner, 1));
@@ -409,6 +393,19 @@ fn of_two_nodes_one_owns_a_session_and_the_other_writes_nothing() {
     assert_eq!(second.sessions().unwrap(), [session]);
     let kept = second.take_up(session, false).unwrap().kept().unwrap();
     assert_eq!((kept.life, kept.updates), (2, vec![vec![1; 3], vec![3; 3]]));
+}
+
+#[test]
+fn a_lease_is_revoked_only_while_it_shows_the_key_that_was_refused() {
+    let redis = Redis::start();
+    let (former, present) = (member(1, 1), Member { lease: HOUR, ..member(1, 2) });
+    let (address, key) = (present.address, present.key);
+    let _present = RedisStorage::open(&redis.address(), HOUR, present).unwrap();
+    let mut other = node(&redis, 2, 3);
+    other.revoke_lease(address, former.key).unwrap();
+    assert_eq!(other.renew_lease().unwrap().others[0].key, Some(key));
+    other.revoke_lease(address, key).unwrap();
+    assert!(other.renew_lease().unwrap().others.is_empty());
 }
 
 /// Each server then knows the links that another one has made.
@@ -505,15 +502,7 @@ fn a_redis_cluster_keeps_its_promises() {
 fn a_change_is_kept_when_as_many_replicas_have_it_as_were_asked_for() {
     let redis = Redis::start();
     let open = || {
-        let member = Member {
-            key: PublicKey([0; 32]),
-            address: ([127, 0, 0, 1], 1).into(),
-            is_encrypted: false,
-            host: String::new(),
-            run: 1,
-            lease: LEASE,
-        };
-        RedisStorage::open(&format!("{}?replicas=1", redis.address()), HOUR, member).unwrap()
+        RedisStorage::open(&format!("{}?replicas=1", redis.address()), HOUR, member(1, 1)).unwrap()
     };
     let session = SessionId::from_random_bits(1);
     let unkept = open().commit(&[whole(session, 0)]).unwrap_err();
@@ -521,15 +510,8 @@ fn a_change_is_kept_when_as_many_replicas_have_it_as_were_asked_for() {
     let replica = redis.replica_of();
     while !replica.ask(&["INFO", "replication"]).contains("master_link_status:up") {}
     open().commit(&[whole(SessionId::from_random_bits(2), 0)]).unwrap();
-    let member = Member {
-        key: PublicKey([0; 32]),
-        address: ([127, 0, 0, 1], 2).into(),
-        is_encrypted: false,
-        host: String::new(),
-        run: 1,
-        lease: LEASE,
-    };
-    let refused = RedisStorage::open(&replica.address(), HOUR, member).err().unwrap().to_string();
+    let refused =
+        RedisStorage::open(&replica.address(), HOUR, member(2, 1)).err().unwrap().to_string();
     assert!(refused.contains(&format!("name its primary, 127.0.0.1:{}", redis.port)), "{refused}");
 }
 

@@ -199,18 +199,59 @@ def redis() -> Iterator[str]:
     process.stdout.close()
 
 
-def test_another_server_goes_on_when_one_ends(redis: str) -> None:
-    servers = [Shared(redis, "--lease", "300ms", "--durability", "sync") for _ in range(3)]
-    try:
-        wait_until(lambda: len(weir.connect(servers[0].url).ask("GET", "swarm")["nodes"]) == len(servers))
-        with weir.live([[2, 0], [0, 4]], [2, 4]) as system:
-            for number, server in enumerate(servers[:2]):
-                by_url = {server.url: server for server in servers}
-                by_url[system.server.url].end()
-                system.add(0, 2)
-                assert system.x == pytest.approx([2 + number, 1], rel=1e-7), server.url
-            assert system.server.url == next(it.url for it in servers if it.process.poll() is None)
-    finally:
-        weir.connect(None)
-        for server in servers:
-            server.end()
+@pytest.fixture
+def join(redis: str) -> Iterator[Callable[..., Shared]]:
+    """Starts servers that share a Redis. Each knows those before it."""
+    servers: list[Shared] = []
+
+    def start(*flags: str, lease: str = "300ms") -> Shared:
+        servers.append(Shared(redis, "--lease", lease, "--durability", "sync", *flags))
+        wait_until(lambda: len(asked(servers[-1].url, "swarm")["nodes"]) == len(servers))
+        return servers[-1]
+
+    yield start
+    weir.connect(None)
+    for server in servers:
+        server.end()
+
+
+def test_another_server_goes_on_when_one_ends(join: Callable[..., Shared]) -> None:
+    servers = {server.url: server for server in (join(), join(), join())}
+    weir.connect(list(servers)[-1])
+    with weir.live([[2, 0], [0, 4]], [2, 4]) as system:
+        for number in range(2):
+            servers.pop(system.server.url).end()
+            system.add(0, 2)
+            assert system.x == pytest.approx([2 + number, 1], rel=1e-7)
+        assert [system.server.url] == list(servers)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_states_go_on_at_a_relay_when_the_owner_dies(join: Callable[..., Shared], redis: str, is_lost: bool) -> None:
+    owner, relay = join(lease="10s"), join("--max-sessions", "0")
+    weir.connect(relay.url)
+    with weir.live(np.eye(2), [1, 1]) as system:
+        session, states = system.session_id, system.states()
+        next(states)
+        join()
+        owner.process.send_signal(signal.SIGSTOP)
+        if is_lost:
+            subprocess.run(["redis-cli", "-u", redis, "DEL", f"weir:session:{session}"], check=True)
+        owner.end()
+        died = datetime.now(timezone.utc)
+        system.add(0, 1)
+        assert any(state.time > died and state.converged for state in states)
+        assert system.x == pytest.approx([2, 1])
+        assert (system.session_id != session) == is_lost
+
+
+def test_another_server_is_asked_when_one_does_not_reach_the_owner(join: Callable[..., Shared]) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        owner = join("--advertise", f"127.0.0.1:{silent.getsockname()[1]}", lease="10s")
+        weir.connect(owner.url)
+        with weir.live(np.eye(2), [1, 2]) as system:
+            apart = weir.connect(join().url, patience=10)
+            # This process knows a way to the owner that the other server does not have.
+            apart._others, apart._learned = [owner.url], float("inf")
+            assert apart.attach(system.session_id).x == pytest.approx([1, 2])
+            assert apart.url == owner.url

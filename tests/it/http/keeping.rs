@@ -23,27 +23,27 @@ use crate::storage::Redis;
 use crate::support::dense_of;
 
 pub const ORDER: usize = 200;
-pub const TOLERANCE: f64 = 1e-10;
-pub const SENDERS: usize = 3;
+const TOLERANCE: f64 = 1e-10;
+const SENDERS: usize = 3;
 
 /// The system as those know it who change it.
-pub struct Judge {
+struct Judge {
     dense: Vec<Vec<f64>>,
     rhs: Vec<f64>,
 }
 
 impl Judge {
-    pub fn of(system: &LinearSystem) -> Self {
+    fn of(system: &LinearSystem) -> Self {
         Self { dense: dense_of(system), rhs: system.rhs().to_vec() }
     }
 
-    pub fn apply(&mut self, update: &Update) {
+    fn apply(&mut self, update: &Update) {
         self.rhs[update.row] += update.added;
         self.dense[update.row][update.row] = update.diagonal;
     }
 
     /// `‖b − A x‖₂ / ‖b‖₂`.
-    pub fn relative_residual(&self, x: &[f64]) -> f64 {
+    fn relative_residual(&self, x: &[f64]) -> f64 {
         let residual = self.dense.iter().zip(&self.rhs).map(|(row, b)| {
             b - row.iter().zip(x).map(|(value, unknown)| value * unknown).sum::<f64>()
         });
@@ -56,7 +56,7 @@ impl Judge {
 
 /// A change that would be seen if it were lost, or made twice.
 #[derive(Debug, Clone)]
-pub struct Update {
+struct Update {
     sequence: u64,
     row: usize,
     added: f64,
@@ -64,13 +64,13 @@ pub struct Update {
 }
 
 /// Who sends changes of rows of its own, one after the other.
-pub struct Sender {
+struct Sender {
     name: String,
     rows: std::ops::Range<usize>,
     draws: ChaCha8Rng,
     sequence: u64,
     /// Acknowledged and not yet told to the judge.
-    pub acknowledged: Vec<Update>,
+    acknowledged: Vec<Update>,
     /// Sent, and not acknowledged.
     in_flight: Option<Update>,
     last: Option<Update>,
@@ -78,7 +78,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    pub fn new(number: usize) -> Self {
+    fn new(number: usize) -> Self {
         let rows = number * ORDER / SENDERS..(number + 1) * ORDER / SENDERS;
         Self {
             name: format!("sender-{number}"),
@@ -92,7 +92,7 @@ impl Sender {
         }
     }
 
-    pub fn draw(&mut self) -> Update {
+    fn draw(&mut self) -> Update {
         self.sequence += 1;
         Update {
             sequence: self.sequence,
@@ -103,7 +103,7 @@ impl Sender {
         }
     }
 
-    pub fn text(&self, session: &str, update: &Update) -> String {
+    fn text(&self, session: &str, update: &Update) -> String {
         let Update { sequence, row, added, diagonal } = update;
         json!({
             "session_id": session,

@@ -9,6 +9,7 @@ use rustix::thread::disable_transparent_huge_pages;
 
 use crate::http::client::{Response, get, post_json};
 use crate::http::owner::is_relayed;
+use crate::http::process::peak_bytes;
 use crate::http::server::TestServer;
 
 const ROWS: usize = 740_000;
@@ -69,20 +70,13 @@ fn measured_server() -> TestServer {
     TestServer::with(|http, _| http.threads = 1)
 }
 
-/// The most memory that this process has held, which is this test alone.
-fn peak_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
-    1_024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
-}
-
 #[test]
 #[allow(clippy::disallowed_methods, reason = "how long others wait is the claim")]
 fn fifty_megabytes_are_read_in_bounded_memory_while_others_are_served() {
     let server = measured_server();
     let address = server.address;
     assert_eq!(get(address, "/api/v1/health").status, 200);
-    let before = peak_bytes();
+    let before = peak_bytes(std::process::id());
     let done = AtomicBool::new(false);
     let (sent, longest, asked) = std::thread::scope(|scope| {
         let others = scope.spawn(|| {
@@ -109,7 +103,7 @@ fn fifty_megabytes_are_read_in_bounded_memory_while_others_are_served() {
     });
     assert!((50_000_000..=50 << 20).contains(&sent), "{sent}");
     assert!(asked > 20 && longest < Duration::from_secs(1), "{asked} asked, {longest:?} longest");
-    let grown = peak_bytes() - before;
+    let grown = peak_bytes(std::process::id()) - before;
     eprintln!("{sent} bytes sent, {grown} bytes at the peak, {asked} others, longest {longest:?}");
     assert!(grown < 3 * sent as u64, "{grown} bytes at the peak for a body of {sent}");
 }
@@ -130,10 +124,10 @@ fn the_shortest_tokens_grow_by_no_more_than_stated() {
     let body = dense_ones(2_000);
     // What answers are held against is made when the first one comes.
     assert!(post_json(server.address, "/api/v1/solve-stream", &dense_ones(2)).frames().count() > 0);
-    let before = peak_bytes();
+    let before = peak_bytes(std::process::id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], 4_000_000);
-    let (grown, sent) = (peak_bytes() - before, body.len() as u64);
+    let (grown, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
     eprintln!("{sent} bytes sent, {grown} bytes at the peak");
     // Two bytes of text become twelve in compressed rows while the text is there, seven times its size;
     // the analysis of a symmetric matrix adds nothing that grows with its entries. The size of the text is left for
@@ -159,10 +153,10 @@ fn zeros_of_dense_rows_take_no_memory() {
         matrix.join(","),
         vec!["1"; rows].join(",")
     );
-    let before = peak_bytes();
+    let before = peak_bytes(std::process::id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], rows);
-    let (grown, sent) = (peak_bytes() - before, body.len() as u64);
+    let (grown, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
     eprintln!("{sent} bytes sent, {grown} bytes at the peak");
     // Entries would be seven times the text.
     assert!(grown < 4 * sent, "{grown} bytes at the peak for a body of {sent}");

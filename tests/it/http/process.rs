@@ -162,3 +162,10 @@ fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a
         None => (None, arguments.to_vec()),
     }
 }
+
+/// The most memory that a process has held. Each test is a process of its own.
+pub fn peak_bytes(process: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
+    1_024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
+}

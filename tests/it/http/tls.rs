@@ -378,7 +378,7 @@ fn pages_follow_a_session_through_a_restart_of_its_server() {
 }
 
 #[test]
-fn who_is_sent_to_another_server_is_not_sent_to_plain_http() {
+fn nodes_that_speak_https_relay_over_the_same_port_and_are_named_so() {
     let (certificate, redis) = (Certificate::make(), Redis::start());
     let store = redis.address();
     let flags = [&["--store", &store], &certificate.arguments()[..]].concat();
@@ -389,8 +389,11 @@ fn who_is_sent_to_another_server_is_not_sent_to_plain_http() {
     let opened: Value =
         serde_json::from_str(&certificate.curl(&["-H", JSON, "-d", &body, &open])).unwrap();
     let session = format!("{second}/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());
-    let problem: Value = serde_json::from_str(&certificate.curl(&[&session])).unwrap();
-    assert_eq!(problem["owner"], first, "{problem}");
+    let update = r#"{"rhs_updates": [{"index": 0, "new_value": 3}]}"#;
+    let answer = certificate.curl(&["-H", JSON, "-d", update, &format!("{session}/costs")]);
+    assert!(answer.contains(r#""status":"accepted""#), "{answer}");
+    let status: Value = serde_json::from_str(&certificate.curl(&[&session])).unwrap();
+    assert_eq!((&status["owner"], &status["system_version"]), (&json!(first), &json!(1)));
 }
 
 #[test]

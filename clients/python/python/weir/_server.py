@@ -191,6 +191,7 @@ class Server:
         body = response.read()
         error = error_of(response.status, body)
         if error.reason == "session_elsewhere":
+            # Only older servers do not relay.
             self._go_to(json.loads(body)["owner"])
             raise AskAgain(str(error))
         if isinstance(error, KeyRefused) and self._has_other_key(response.address):
@@ -295,8 +296,8 @@ class Server:
             except (ConnectionLost, Busy, SessionGone) as error:
                 if self._others and isinstance(error, ConnectionLost) and not isinstance(error, AskAgain):
                     self._go_to(self._others[0])
-                if self._others and isinstance(error, Busy) and error.reason == "draining":
-                    # The others go on with its sessions at once.
+                if self._others and isinstance(error, Busy) and error.reason in ("draining", "owner_unreachable"):
+                    # The others go on with its sessions at once, or may reach the server that this one does not.
                     self._go_to(self._others[0])
                     error.retry_after = 0.0
                 now = time.monotonic()

@@ -315,7 +315,7 @@ class _Told:
         if self.end is None:
             raise ConnectionLost("the stream of the solve broke off")
         reason, session = self.end["reason"], self.end["session_id"]
-        if reason in ("draining", "expired", "deleted"):
+        if reason in ("draining", "expired", "deleted", "lost"):
             raise ConnectionLost(f"the server ended the solve: {self.end['detail']}")
         x = server.request("GET", f"sessions/{session}/solution", accept="application/octet-stream").read_floats()
         if reason != "converged":

@@ -1,0 +1,71 @@
+//! What readers that have stopped cost the node that relays their streams.
+
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::thread::disable_transparent_huge_pages;
+use serde_json::json;
+use socket2::{Domain, Socket, Type};
+
+use crate::http::client::Response;
+use crate::http::process::peak_bytes;
+use crate::http::swarm::node::{Node, PATIENT};
+use crate::http::systems::poisson;
+use crate::storage::Redis;
+
+const STREAMS: u64 = 1_000;
+/// The bound that the guide states for each relayed stream.
+const STREAM_BYTES_MAX: u64 = 512 << 10;
+
+#[test]
+fn a_thousand_readers_that_have_stopped_cost_their_relay_no_more_than_stated() {
+    // The nodes inherit this. Huge pages would round their memory up.
+    let _ = disable_transparent_huge_pages(true);
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let (redis, flags) = (Redis::start(), format!("{PATIENT} --stall-limit 1h --max-streams 2000"));
+    let [owner, relay] = [&flags; 2].map(|flags| Node::start(&redis, flags));
+    let options = json!({
+        "tolerance": 1e-12, "max_iterations": 100_000_000u64, "update_every": 1, "damping": 0.01,
+    });
+    let session = owner.open(&poisson(30, "jacobi", options));
+    assert_eq!(relay.get(&session).status, 200);
+    let before = peak_bytes(relay.process.id());
+    let line = format!("GET {session}/stream");
+    let sockets: Vec<_> =
+        (0..STREAMS).map(|_| ask(connect_narrowly(relay.address), &line)).collect();
+    let readers: Vec<_> = sockets.into_iter().map(|socket| Response::of(&line, socket)).collect();
+    assert!(readers.iter().all(|reader| reader.status == 200));
+    assert_eq!(relay.get(&session).json()["listeners"], STREAMS);
+
+    // All buffers are full when one more reader is served, and the link carries less than a frame for each of the others.
+    loop {
+        let carried = owner.proxy().carried_bytes();
+        let reader = Response::of(&line, ask(TcpStream::connect(relay.address).unwrap(), &line));
+        assert_eq!(reader.frames().take(50).count(), 50);
+        let is_full = owner.proxy().carried_bytes() - carried < 400 * STREAMS;
+        let grown = (peak_bytes(relay.process.id()) - before) / STREAMS;
+        assert!(grown < STREAM_BYTES_MAX, "{grown} bytes for each stream");
+        if is_full {
+            println!("{grown} bytes for each stream, after {} over the link", carried / STREAMS);
+            break;
+        }
+    }
+}
+
+/// A connection that is soon full.
+fn connect_narrowly(address: SocketAddr) -> TcpStream {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.set_recv_buffer_size(1 << 10).unwrap();
+    // The system gives the sender a buffer by the size of segments.
+    socket.set_tcp_mss(536).unwrap();
+    socket.connect(&address.into()).unwrap();
+    socket.into()
+}
+
+/// Sends a request, whose answer may take any time.
+fn ask(mut socket: TcpStream, line: &str) -> TcpStream {
+    socket.write_all(format!("{line} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes()).unwrap();
+    socket
+}
