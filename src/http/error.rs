@@ -136,7 +136,7 @@ impl From<CostsUnavailable> for Problem {
             CostsUnavailable::Unsettled => Self::new(ProblemKind::OutcomeUnknown, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
                 .with_way_out(
-                    "send it again under the same `sequence` or `update_id`: it counts once",
+                    "send it again if it has a `sequence` or `update_id`; else it may count twice",
                 ),
             CostsUnavailable::Elsewhere(_, owner) => Self::elsewhere(detail, &owner.to_string()),
             CostsUnavailable::Unreachable(owner) => Self::unreachable(detail, &owner.to_string()),

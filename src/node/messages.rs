@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::ids::{SessionId, WorkerId};
 use crate::policy::access::Tenant;
-use crate::policy::admission::Room;
+use crate::policy::admission::{Overload, Room};
 use crate::policy::scheduling::Lane;
 use crate::protocol::record::Checkpoint;
 use crate::protocol::status::{NodeStatus, SessionStatus};
@@ -74,17 +74,23 @@ pub enum Found {
 #[derive(Debug)]
 pub struct FetchDuty {
     session: SessionId,
+    no_room: Option<NoRoom>,
     abandoned: Option<Recipient<FetchAbandoned>>,
 }
 
 impl FetchDuty {
-    pub fn new(session: SessionId, directory: Recipient<FetchAbandoned>) -> Self {
-        Self { session, abandoned: Some(directory) }
+    pub fn new(
+        session: SessionId,
+        no_room: Option<NoRoom>,
+        directory: Recipient<FetchAbandoned>,
+    ) -> Self {
+        Self { session, no_room, abandoned: Some(directory) }
     }
 
-    /// The session is being fetched.
-    pub fn fulfil(mut self) {
+    /// The session is being fetched. Tells if the last try has found no room.
+    pub fn fulfil(mut self) -> Option<NoRoom> {
         self.abandoned = None;
+        self.no_room.take()
     }
 }
 
@@ -104,12 +110,23 @@ pub struct FetchAbandoned(pub SessionId);
 /// Resolves when a session has come to where it went.
 pub type Arrival = oneshot::Receiver<Result<(), NotFetched>>;
 
+/// What is known of a session that was read from the store and has found no room.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NoRoom {
+    pub tenant: Tenant,
+    pub needed_bytes: u64,
+    pub overload: Overload,
+}
+
 /// Why a session that was kept does not go on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotFetched {
     /// It stays where it is.
     #[error(transparent)]
     Refused(OpenRefused),
+    /// It stays where it is, too.
+    #[error("{}", .0.overload)]
+    NoRoom(NoRoom),
     /// For now; it stays where it is.
     #[error("the store cannot be read: {0}")]
     Store(StorageFault),

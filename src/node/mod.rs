@@ -29,8 +29,8 @@ use crate::ids::{NodeId, SessionId, WorkerId};
 use crate::node::drift_detector::DriftDetector;
 use crate::node::failover_supervisor::FailoverSupervisor;
 use crate::node::messages::{
-    CloseStore, Drain, FetchFailed, FindSession, Found, GetNodeStatus, GetParkedStatus,
-    LeaveParked, ListKept, NotFetched, OpenSession, Release, SettleStore, TakeUp,
+    CloseStore, Drain, FetchFailed, FindSession, Found, GetNodeStatus, GetParkedStatus, GetRoom,
+    LeaveParked, ListKept, NoRoom, NotFetched, OpenSession, Release, SettleStore, TakeUp,
 };
 use crate::node::recorder::{Totals, recorder};
 pub use crate::node::relay::Listing;
@@ -437,7 +437,7 @@ impl Node {
                     store.address.do_send(ForgetKept(session));
                     restoration.expired += 1;
                 }
-                Err(NotFetched::Refused(_) | NotFetched::Store(_)) => {
+                Err(NotFetched::Refused(_) | NotFetched::NoRoom(_) | NotFetched::Store(_)) => {
                     // Its own times are looked at when it is fetched.
                     let expires_after = self.parts.duration_max;
                     self.parts.directory.send(LeaveParked { session, expires_after }).await?;
@@ -492,8 +492,9 @@ impl Node {
         }
         let Ready { prepared, restored, checkpoint } = ready;
         let PreparedSession { engine, stream, warnings } = prepared;
+        let (tenant, needed_bytes) = (restored.tenant.clone(), engine.memory_bytes());
         let open = OpenSession {
-            tenant: restored.tenant.clone(),
+            tenant: tenant.clone(),
             engine,
             stream,
             warnings,
@@ -502,24 +503,31 @@ impl Node {
             checkpoint: Some(checkpoint),
         };
         let opened = self.parts.directory.send(open).await.map_err(unreadable)?;
-        if let Err(not_opened) = opened {
-            let refused = NotFetched::Refused(not_opened.refused);
-            return Err(self
-                .hand_on(session, not_opened)
-                .await
-                .map_or(refused, NotFetched::Elsewhere));
+        match opened.map_err(|not_opened| not_opened.refused) {
+            Ok(_) => {}
+            Err(OpenRefused::Overloaded(overload)) => {
+                return Err(self.hand_on(session, NoRoom { tenant, needed_bytes, overload }).await);
+            }
+            Err(refused @ OpenRefused::Draining) => return Err(NotFetched::Refused(refused)),
         }
         store.restored.fetch_add(1, Ordering::Relaxed);
         Ok(is_cut_short)
     }
 
     /// Has a session that is in the store alone come back, whether or not who wanted it still waits.
-    fn fetch(&self, session: SessionId) {
+    fn fetch(&self, session: SessionId, no_room: Option<NoRoom>) {
         let node = self.clone();
         actix_rt::spawn(async move {
-            let fetched = match &node.parts.store {
-                Some(store) => node.restore_session(store, session).await.map(drop),
-                None => Err(NotFetched::Unreadable("there is no store".to_owned())),
+            let has_room = async |bytes| {
+                node.parts.directory.send(GetRoom).await.is_ok_and(|room| room.takes(bytes))
+            };
+            let fetched = match (&node.parts.store, no_room) {
+                // To read it again would cost as much as before, and a life.
+                (_, Some(it)) if !has_room(it.needed_bytes).await => {
+                    Err(node.hand_on(session, it).await)
+                }
+                (Some(store), _) => node.restore_session(store, session).await.map(drop),
+                (None, _) => Err(NotFetched::Unreadable("there is no store".to_owned())),
             };
             if let Err(fault) = fetched {
                 if let (Some(store), NotFetched::Unreadable(fault)) = (&node.parts.store, &fault) {
@@ -645,8 +653,7 @@ impl Node {
                 Found::Draining => return Err(OpenRefused::Draining.into()),
                 Found::OnItsWay { arrival, duty } => {
                     if let Some(duty) = duty {
-                        duty.fulfil();
-                        self.fetch(session);
+                        self.fetch(session, duty.fulfil());
                     }
                     match arrival.await {
                         // Nobody tells where it is when it has come back: it is found there.
@@ -656,6 +663,10 @@ impl Node {
                         }
                         Ok(Err(NotFetched::Elsewhere(owner))) => {
                             return Err(NodeError::Elsewhere { session, owner });
+                        }
+                        Ok(Err(NotFetched::NoRoom(NoRoom { tenant, overload, .. }))) => {
+                            self.look_at(session, &tenant)?;
+                            return Err(NodeError::Refused(overload.into()));
                         }
                         Ok(Err(NotFetched::Refused(refused))) => return Err(refused.into()),
                         Ok(Err(NotFetched::Store(fault))) => return Err(fault.into()),
@@ -696,8 +707,6 @@ fn session_factory(
         let order = seed.engine.system().order();
         seed.stream.x_partial_max = seed.stream.x_partial_max.for_order(order);
         let tenant = seed.tenant.clone();
-        let is_attached =
-            seed.restored.as_ref().map_or(seed.listener.is_some(), |it| it.is_attached);
         let SessionThread { place, inline, detector } = &threads[opened.get() % threads.len()];
         opened.set(opened.get().wrapping_add(1));
         let (session, has_left) = (seed.session, Arc::<AtomicBool>::default());
@@ -733,7 +742,6 @@ fn session_factory(
             residuals: detector.clone().recipient(),
             forget_residuals: detector.clone().recipient(),
             unknowns: order,
-            is_attached,
             park: address.clone().recipient(),
             stop: address.recipient(),
             has_left,

@@ -197,12 +197,11 @@ impl Reader {
             | Event::SetUpFailed { .. }
             | Event::RestoreFailed { .. }
             | Event::NoLongerKept { .. } => tracing::error!(%node, "{event}"),
-            Event::LinkRefused { .. } => tracing::warn!(%node, "{event}"),
+            Event::PeerLost { .. } | Event::LinkRefused { .. } => tracing::warn!(%node, "{event}"),
             Event::SessionOpened { .. }
             | Event::SessionRestored { .. }
             | Event::SessionEnded { .. }
             | Event::PeerFound { .. }
-            | Event::PeerLost { .. }
             | Event::DrainStarted { .. } => {
                 tracing::info!(%node, "{event}");
             }

@@ -410,7 +410,8 @@ impl Handler<GetRoom> for SessionDirectory {
     type Result = MessageResult<GetRoom>;
 
     fn handle(&mut self, _: GetRoom, _: &mut Self::Context) -> Self::Result {
-        let staying = self.running.saturating_sub(self.load().idle_sessions);
+        let Load { idle_sessions, leaving_sessions, .. } = self.load();
+        let staying = self.running.saturating_sub(idle_sessions + leaving_sessions);
         MessageResult(Room {
             sessions: self.capacity.running_sessions_max.saturating_sub(staying) as u64,
             bytes: self.capacity.memory_bytes_max.saturating_sub(self.lasting_bytes()),

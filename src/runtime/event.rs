@@ -219,6 +219,8 @@ pub enum ListenerLeft {
     Served,
     /// It closed the connection before the end.
     WentAway,
+    /// It is at another node, which has lost its link or has drained. It may come back.
+    CutOff,
     /// It took nothing for longer than the stall limit.
     Stalled,
 }

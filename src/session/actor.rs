@@ -358,6 +358,6 @@ inputs! {
     KeepDone: KeepDone { ticket, kept } => Input::KeepDone { ticket, kept };
     DriftFound: found => Input::DriftFound(found.0);
     Subscribe: subscribe => Input::Subscribe(subscribe);
-    ListenerGone: gone => Input::ListenerGone(gone.subscription);
+    ListenerGone: gone => Input::ListenerGone(gone.subscription, gone.cause);
     Park: _ => Input::Park;
 }

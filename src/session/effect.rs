@@ -10,7 +10,7 @@ use crate::ids::{SubscriptionId, SystemVersion};
 use crate::policy::correcting::Drift;
 use crate::policy::residuals::Observation;
 use crate::protocol::frame::{EndReason, FrameBody, Gap};
-use crate::runtime::event::Event;
+use crate::runtime::event::{Event, ListenerLeft};
 use crate::runtime::storage::StorageFault;
 use crate::session::messages::{
     Challenge, CostVerdicts, CostsUnavailable, Kept, QuestionUnavailable, Reading, SessionEnded,
@@ -62,7 +62,7 @@ pub enum Input {
     Subscribe(Subscribe),
     /// A listener that came late is there.
     Joined(Newcomer),
-    ListenerGone(SubscriptionId),
+    ListenerGone(SubscriptionId, ListenerLeft),
     Stop {
         reason: EndReason,
         /// Is told when every listener has had the end.

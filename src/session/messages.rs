@@ -78,8 +78,6 @@ pub struct SessionHandle {
     pub forget_residuals: Recipient<ForgetResiduals>,
     /// n.
     pub unknowns: usize,
-    /// It ends when nobody listens any more.
-    pub is_attached: bool,
     pub stop: Recipient<StopSession>,
     pub park: Recipient<Park>,
     /// It leaves for the store without being told to. Set before anybody hears of it: the directory knows more.

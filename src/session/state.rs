@@ -119,6 +119,8 @@ struct Told {
     at: Moment,
     listeners: usize,
     subscriptions: u64,
+    /// One was cut off, and nobody has come since.
+    is_listener_awaited: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -250,7 +252,7 @@ impl State {
             Input::DriftFound(drift) => self.take_drift(drift),
             Input::Subscribe(subscribe) => self.join(subscribe, true),
             Input::Joined(newcomer) => self.take_newcomer(newcomer),
-            Input::ListenerGone(subscription) => self.part(subscription),
+            Input::ListenerGone(subscription, cause) => self.part(subscription, cause),
             Input::Stop { reason, stopper } => self.stop(reason, stopper),
             Input::Park => self.park(),
             Input::Elapsed(Alarm::Limit) => self.end_soon(self.duration_limit().1),

@@ -51,6 +51,7 @@ pub async fn until_it_has_gone(
         let next_look = pin!(clock.sleep(stall_limit / 4));
         match select(leaving.as_mut(), next_look).await {
             Either::Left((true, _)) => return ListenerLeft::Served,
+            Either::Left((false, _)) if listener.is_cut_off() => return ListenerLeft::CutOff,
             Either::Left((false, _)) => return ListenerLeft::WentAway,
             Either::Right(((), _)) => {}
         }

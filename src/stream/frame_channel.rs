@@ -108,6 +108,8 @@ struct State {
     is_closed: bool,
     has_left: bool,
     has_end: bool,
+    /// Its way here has broken, and it may come back.
+    is_cut_off: bool,
     conflated: u64,
     is_lossless: bool,
     /// The listener is yet to get the present `x`, or to be told of a gap.
@@ -127,6 +129,7 @@ pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
         is_closed: false,
         has_left: false,
         has_end: false,
+        is_cut_off: false,
         conflated: 0,
         is_lossless: false,
         is_opening: false,
@@ -238,6 +241,11 @@ impl ListenerWatch {
     pub fn is_idle(&self) -> bool {
         let state = self.way.state();
         self.socket.0.is_at_another_node || !state.is_busy && state.queue.is_empty()
+    }
+
+    /// Whether it has left only because its way here has broken.
+    pub fn is_cut_off(&self) -> bool {
+        self.way.state().is_cut_off
     }
 
     /// Frames that took the place of others.
@@ -356,6 +364,11 @@ impl FrameReceiver {
             none => *none = Some(context.waker().clone()),
         }
         Poll::Pending
+    }
+
+    /// Leaves, and has a session that ends with its listeners wait for this one to come back.
+    pub fn leave_for_now(self) {
+        self.way.state().is_cut_off = true;
     }
 
     /// The socket that takes these frames.

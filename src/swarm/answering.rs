@@ -27,7 +27,7 @@ pub struct Asker {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gone {
     Cancelled,
-    /// The connection has ended, and the asker may come again.
+    /// The connection or the asking node has ended, and its client may come again.
     CutOff,
 }
 
@@ -43,13 +43,14 @@ type Calls = Rc<RefCell<BTreeMap<CallId, Rc<Signals>>>>;
 /// to hang up as soon as it has all its answers.
 pub async fn answer_calls(
     endpoint: &Arc<Endpoint>,
-    mut stream: Box<dyn ByteStream>,
+    stream: Box<dyn ByteStream>,
     leaving: impl Future<Output = ()>,
     answer: impl Fn(Request, Asker),
 ) -> LinkFault {
-    if let Err(fault) = endpoint.greet(&mut *stream).await {
-        return fault;
-    }
+    let stream = match endpoint.greet(stream).await {
+        Ok(greeted) => greeted,
+        Err(fault) => return fault,
+    };
     let ((connection, outbox), calls) = (Connection::new(endpoint), Calls::default());
     let take = |message| {
         let mut open = calls.borrow_mut();
@@ -66,6 +67,7 @@ pub async fn answer_calls(
             Message::Cancel(id) => {
                 open.remove(&id).iter().for_each(|call| call.end(Gone::Cancelled))
             }
+            Message::Detach(id) => open.remove(&id).iter().for_each(|call| call.end(Gone::CutOff)),
             Message::Ask(..) | Message::Reply(..) | Message::Leaving => {
                 return Err(BrokenMessage::OutOfTurn);
             }

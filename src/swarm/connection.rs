@@ -1,7 +1,8 @@
 //! One connection between two nodes: it carries messages both ways until it breaks, and then says why.
 //!
-//! Each side first sends its version, in four bytes. After that it sends a sign of life three times in a lease, and gives
-//! up a peer that is silent for a whole one. So both ends learn of a break, also of one that the network does not report.
+//! Each side first sends its version and the milliseconds of its lease, in four bytes each. The longer lease counts. A side
+//! sends three signs of life in that time, and gives up a peer that is silent for all of it. So both ends learn of a
+//! break, also of one that the network does not report.
 //!
 //! What waits to be sent is bounded: [`WAITING_MAX`] short messages and one long one. Further senders wait, and hold up
 //! nobody who uses another connection.
@@ -37,7 +38,7 @@ pub const PINGS: u32 = 3;
 /// Why a connection has ended, or does not carry a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFault {
-    #[error("nobody listens at its port")]
+    #[error("nobody listens at its port any more")]
     Refused,
     #[error("the connection has ended")]
     Closed,
@@ -109,20 +110,26 @@ impl Endpoint {
     ///
     /// # Errors
     /// The peer is not understood, or does not answer within a lease.
-    pub async fn greet(&self, stream: &mut dyn ByteStream) -> Result<(), LinkFault> {
+    pub async fn greet(&self, mut stream: Box<dyn ByteStream>) -> Result<Greeted, LinkFault> {
         let exchanged = async {
-            stream.write_u32(VERSION).await?;
+            let lease_ms = u32::try_from(self.lease.as_millis()).unwrap_or(u32::MAX);
+            stream.write_all([VERSION, lease_ms].map(u32::to_be_bytes).as_flattened()).await?;
             stream.flush().await?;
-            stream.read_u32().await
+            let version = stream.read_u32().await?;
+            if version.abs_diff(VERSION) > 1 {
+                return Err(LinkFault::OtherVersion(version));
+            }
+            let lease = Duration::from_millis(stream.read_u32().await?.into());
+            Ok(Greeted { stream, silence_limit: lease.max(self.lease) })
         };
-        let version = self
-            .environment
-            .clock
-            .within(self.lease, exchanged)
-            .await
-            .ok_or(LinkFault::Silent)??;
-        if version.abs_diff(VERSION) <= 1 { Ok(()) } else { Err(LinkFault::OtherVersion(version)) }
+        self.environment.clock.within(self.lease, exchanged).await.ok_or(LinkFault::Silent)?
     }
+}
+
+/// A connection whose ends understand each other.
+pub struct Greeted {
+    stream: Box<dyn ByteStream>,
+    silence_limit: Duration,
 }
 
 /// Where messages for a peer are handed in, from any thread.
@@ -200,14 +207,16 @@ impl Connection {
     /// Writes what is handed in, and gives `take` each message that arrives, until the connection ends.
     pub async fn run(
         self,
-        stream: Box<dyn ByteStream>,
+        Greeted { stream, silence_limit }: Greeted,
         take: impl FnMut(Message) -> Result<(), BrokenMessage>,
     ) -> LinkFault {
         let Self { outbox, queue } = self;
         let (reader, writer) = tokio::io::split(stream);
         let silence = Silence::default();
         let read = read(reader, &outbox.endpoint.environment, &silence, take);
-        let Err(fault) = try_join3(keep_alive(&outbox, &silence), write(writer, queue), read).await;
+        let Err(fault) =
+            try_join3(keep_alive(&outbox, &silence, silence_limit), write(writer, queue), read)
+                .await;
         fault
     }
 }
@@ -216,10 +225,13 @@ impl Connection {
 /// timed, so that a node which has stood still does not blame its peer.
 type Silence = Cell<Option<u32>>;
 
-async fn keep_alive(outbox: &Outbox, silence: &Silence) -> Result<Infallible, LinkFault> {
-    let Endpoint { environment, lease, .. } = &*outbox.endpoint;
+async fn keep_alive(
+    outbox: &Outbox,
+    silence: &Silence,
+    limit: Duration,
+) -> Result<Infallible, LinkFault> {
     loop {
-        environment.clock.sleep(*lease / PINGS).await;
+        outbox.endpoint.environment.clock.sleep(limit / PINGS).await;
         if silence.get() == Some(PINGS) {
             return Err(LinkFault::Silent);
         }

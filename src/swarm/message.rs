@@ -44,6 +44,8 @@ pub enum Message {
     More(CallId),
     /// The asker wants nothing more of this call.
     Cancel(CallId),
+    /// The same, but the listener has not left. It may come back, by any node.
+    Detach(CallId),
     Reply(CallId, Reply),
     /// The answering node is about to end. The asker begins no more calls, and hangs up after the last one.
     Leaving,

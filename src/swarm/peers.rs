@@ -1,16 +1,18 @@
 //! The side of a node that asks others. It connects when it first has something to ask, and again after a break.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, mpsc};
 
 use crate::ids::PublicKey;
-use crate::runtime::links::{ByteStream, Links};
+use crate::runtime::links::Links;
 use crate::runtime::storage::Contact;
 use crate::runtime::tasks::{Spawner, first_of};
 use crate::runtime::watched::Watched;
-use crate::swarm::connection::{CALLS_MAX, Connection, Endpoint, LinkFault, Outbox, PINGS};
+use crate::swarm::connection::{
+    CALLS_MAX, Connection, Endpoint, Greeted, LinkFault, Outbox, PINGS,
+};
 use crate::swarm::message::{Answer, CallId, Message, Reply, Request, Traffic};
 use crate::swarm::pieces::BrokenMessage;
 use crate::swarm::solutions::HeldSolutions;
@@ -28,6 +30,8 @@ pub struct Peers {
     spawner: Spawner,
     has_lease: HasLease,
     links: Mutex<BTreeMap<(PublicKey, Traffic), Arc<Link>>>,
+    /// Nodes that have answered at their addresses.
+    reached: Mutex<BTreeSet<PublicKey>>,
 }
 
 struct Link {
@@ -66,7 +70,14 @@ impl Peers {
         spawner: Spawner,
         has_lease: HasLease,
     ) -> Arc<Self> {
-        Arc::new(Self { endpoint, network, spawner, has_lease, links: Mutex::default() })
+        Arc::new(Self {
+            endpoint,
+            network,
+            spawner,
+            has_lease,
+            links: Mutex::default(),
+            reached: Mutex::default(),
+        })
     }
 
     /// Sends a request.
@@ -110,8 +121,14 @@ impl Peers {
     async fn run(&self, peer: Contact, link: &Link, connection: Connection) -> LinkFault {
         let stream = match self.connect(peer).await {
             Ok(stream) => stream,
+            // The address may be wrong, and its node alive.
+            Err(LinkFault::Refused) if !lock(&self.reached).contains(&peer.key) => {
+                return LinkFault::Closed;
+            }
             Err(fault) => return fault,
         };
+        lock(&self.reached).retain(|key| (self.has_lease)(*key));
+        lock(&self.reached).insert(peer.key);
         link.state.replace(Some(Ok(())));
         let mut solutions = HeldSolutions::default();
         let broken = connection.run(stream, |message| link.take(message, &mut solutions));
@@ -122,13 +139,12 @@ impl Peers {
         first_of(broken, first_of(done, self.loss_of_lease(peer.key))).await
     }
 
-    async fn connect(&self, peer: Contact) -> Result<Box<dyn ByteStream>, LinkFault> {
+    async fn connect(&self, peer: Contact) -> Result<Greeted, LinkFault> {
         let Endpoint { environment, lease, .. } = &*self.endpoint;
         let connected = self.network.connect(peer.address.socket, peer.key);
-        let mut stream =
+        let stream =
             environment.clock.within(*lease, connected).await.ok_or(LinkFault::Silent)??;
-        self.endpoint.greet(&mut *stream).await?;
-        Ok(stream)
+        self.endpoint.greet(stream).await
     }
 
     /// Resolves when a peer has been without a lease for the length of one. It may still answer, but others go on with
@@ -180,7 +196,7 @@ impl Link {
                 self.state.replace(Some(Err(LinkFault::Leaving)));
                 self.hang_up_if_done(&lock(&self.calls));
             }
-            Message::Ask(..) | Message::More(_) | Message::Cancel(_) => {
+            Message::Ask(..) | Message::More(_) | Message::Cancel(_) | Message::Detach(_) => {
                 return Err(BrokenMessage::OutOfTurn);
             }
         }
@@ -204,6 +220,12 @@ impl Call {
         let reply = reply.ok_or_else(|| self.link.fault().unwrap_or(LinkFault::Closed))?;
         self.is_at_peer = matches!(reply, Ok(Answer::Session(_) | Answer::Frames(_)));
         Ok(reply)
+    }
+
+    /// Ends a stream whose listener may come back by another node.
+    pub fn detach(mut self) {
+        self.link.outbox.signal(&Message::Detach(self.id));
+        self.is_at_peer = false;
     }
 
     /// Asks for one more batch of frames.

@@ -52,9 +52,9 @@ impl Pair {
     /// None if the node hangs up without naming its version.
     async fn connect(&self, who: &TlsLinks, version: u32) -> Option<Link> {
         let mut stream = who.connect(self.node.address, self.node_key).await.unwrap();
-        stream.write_u32(version).await.ok()?;
+        stream.write_u64(u64::from(version) << 32).await.ok()?;
         stream.flush().await.ok()?;
-        assert_eq!(stream.read_u32().await.ok()?, VERSION);
+        assert_eq!(stream.read_u64().await.ok()? >> 32, u64::from(VERSION));
         Some(Link { stream, pieces: PieceReader::new(MESSAGE_BYTES_MAX), arrived: BytesMut::new() })
     }
 

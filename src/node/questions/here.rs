@@ -15,7 +15,7 @@ use crate::runtime::mistake::Mistake;
 use crate::runtime::storage::StorageFault;
 use crate::session::messages::{
     ApplyCosts, AskEntries, AskMatrix, CostsUnavailable, ForgetKept, GetResiduals,
-    GetSessionStatus, QuestionUnavailable, ReadSolution, Reading, SessionHandle,
+    GetSessionStatus, OpenRefused, QuestionUnavailable, ReadSolution, Reading, SessionHandle,
     SolutionUnavailable, Verify,
 };
 use crate::session::question::{MatrixState, SessionPicture};
@@ -164,7 +164,7 @@ impl Node {
 
     async fn delete_here(&self, session: SessionId) -> Result<(), NodeError> {
         if !self.caller.sees_all() {
-            self.find(Right::Solve, session).await?;
+            self.find_to_delete(session).await?;
         }
         loop {
             match self.parts.directory.send(DeleteSession(session)).await? {
@@ -185,7 +185,7 @@ impl Node {
                     if self.parts.store.as_ref().is_some_and(|store| store.is_shared) =>
                 {
                     self.settle_deletion(session).await?;
-                    self.find(Right::Solve, session).await?;
+                    self.find_to_delete(session).await?;
                 }
                 Deletion::Nowhere => {
                     self.settle_deletion(session).await?;
@@ -194,6 +194,14 @@ impl Node {
                 // Whatever came of it.
                 Deletion::OnItsWay(arrival) => drop(arrival.await),
             }
+        }
+    }
+
+    /// Makes sure that a session is the caller's and this node's. It needs no room here.
+    async fn find_to_delete(&self, session: SessionId) -> Result<(), NodeError> {
+        match self.find(Right::Solve, session).await {
+            Ok(_) | Err(NodeError::Refused(OpenRefused::Overloaded(_))) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 

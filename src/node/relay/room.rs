@@ -9,7 +9,7 @@ use serde_bytes::ByteBuf;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::ids::SessionId;
-use crate::node::messages::{NotOpened, OpenSession, Release};
+use crate::node::messages::{NoRoom, NotFetched, NotOpened, OpenSession, Release};
 use crate::node::relay::streams::Source;
 use crate::node::relay::{Failure, Relay};
 use crate::node::{NewSession, Node, Opened};
@@ -113,16 +113,17 @@ impl Node {
         self.admit(prepared.ok().flatten().ok_or(NodeError::NotRelayed)?).await
     }
 
-    /// Lets go of a session that was taken up and has no room here, if another node has. Tells which one that is.
-    pub(in crate::node) async fn hand_on(
-        &self,
-        session: SessionId,
-        not_opened: NotOpened,
-    ) -> Option<NodeAddress> {
-        let (relay, needed_bytes) =
-            (self.parts.relay.as_ref()?, not_opened.open?.engine.memory_bytes());
-        let OpenRefused::Overloaded(overload) = not_opened.refused else { return None };
-        let peer = *self.peers_with_room(relay, overload, needed_bytes).await.first()?;
+    /// Lets go of a session that was taken up and has no room here, if another node has. Tells where it is then.
+    pub(in crate::node) async fn hand_on(&self, session: SessionId, no_room: NoRoom) -> NotFetched {
+        let adopter = self.find_adopter(session, &no_room).await;
+        adopter.map_or(NotFetched::NoRoom(no_room), NotFetched::Elsewhere)
+    }
+
+    async fn find_adopter(&self, session: SessionId, no_room: &NoRoom) -> Option<NodeAddress> {
+        // Full nodes do not pass a session round.
+        let relay = self.parts.relay.as_ref().filter(|_| self.hops <= 1)?;
+        let peer =
+            *self.peers_with_room(relay, no_room.overload, no_room.needed_bytes).await.first()?;
         relay.store.address.send(Release(session)).await.ok()?;
         // If that fails, whoever is asked for the session next takes it up.
         relay

@@ -3,7 +3,7 @@
 //! The store knows the owners of the sessions that it keeps. The other nodes are asked for the rest: sessions that are
 //! not live, have ended, or have just been opened.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use crate::ids::SessionId;
+use crate::ids::{PublicKey, SessionId};
 use crate::node::Node;
 use crate::node::messages::GetParkedStatus;
 use crate::node::relay::{Failure, Relay};
@@ -42,6 +42,8 @@ pub(super) struct Search<'a> {
     relay: &'a Relay,
     session: SessionId,
     failing_since: Option<Moment>,
+    /// The owners that have had the request. Each new one is given the whole patience.
+    reached: BTreeSet<PublicKey>,
     pause: Duration,
     /// A node that was taken for the owner has not known the session.
     was_denied: bool,
@@ -70,8 +72,8 @@ impl Relay {
 
 impl<'a> Search<'a> {
     pub fn new(node: &'a Node, relay: &'a Relay, session: SessionId) -> Self {
-        let (failing_since, pause, was_denied, has_lost_an_answer) = Default::default();
-        Self { node, relay, session, failing_since, pause, was_denied, has_lost_an_answer }
+        let (failing_since, reached, pause, was_denied, has_lost_an_answer) = Default::default();
+        Self { node, relay, session, failing_since, reached, pause, was_denied, has_lost_an_answer }
     }
 
     /// Whether an earlier try may have been carried out.
@@ -161,6 +163,11 @@ impl<'a> Search<'a> {
     pub async fn go_on_after(&mut self, failure: Failure) -> Result<(), NodeError> {
         let Self { relay, session, .. } = *self;
         self.has_lost_an_answer |= matches!(failure, Failure::Unanswered(_));
+        if let Failure::There(peer, _) | Failure::Unanswered(peer) = failure
+            && self.reached.insert(peer.key)
+        {
+            (self.failing_since, self.pause) = (None, Duration::ZERO);
+        }
         let error = match failure {
             Failure::Here(error) if error.has_moved() && !self.is_without_links(&error) => error,
             Failure::Here(error) => return Err(error),

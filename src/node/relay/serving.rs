@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::ids::{PublicKey, SessionId};
-use crate::node::messages::{GetRoom, RefreshPeers};
+use crate::node::messages::{GetParkedStatus, GetRoom, RefreshPeers};
 use crate::node::relay::Relay;
 use crate::node::relay::streams::Source;
 use crate::node::{Node, Opened};
@@ -25,13 +25,6 @@ use crate::swarm::node_error::NodeError;
 /// A peer whose key is not known waits so long before the leases are read for it. One reading then serves all who have
 /// come meanwhile, so strangers cannot keep the store busy.
 const STRANGERS_WAIT: Duration = Duration::from_millis(10);
-
-/// Frames for a listener at another node.
-struct Followed {
-    frames: FrameReceiver,
-    /// The session ends when nobody listens any more.
-    is_attached: bool,
-}
 
 impl Relay {
     /// The node whose lease shows this key.
@@ -71,21 +64,22 @@ impl Node {
         let mut followed = None;
         let served = async {
             asker.reply(self.carry_out(relay, task, &mut followed).await).await;
-            send_frames(&mut followed.as_mut()?.frames, &asker).await;
+            send_frames(followed.as_mut()?, &asker).await;
             pending().await
         };
         let gone = first_of(async { Some(asker.gone().await) }, served).await;
-        if let (Some(Gone::CutOff), Some(Followed { mut frames, is_attached: true })) =
-            (gone, followed)
-        {
-            // The listener has not left, so its session is not to end before it can be back.
-            let listened = async { while frames.next().await.is_some() {} };
-            relay.clock().within(relay.config.linger, listened).await;
+        if let (Some(Gone::CutOff), Some(frames)) = (gone, followed) {
+            frames.leave_for_now();
         }
     }
 
     /// Gives the first reply to a task, and puts into `followed` the frames that are to come after it.
-    async fn carry_out(&self, relay: &Relay, task: Task, followed: &mut Option<Followed>) -> Reply {
+    async fn carry_out(
+        &self,
+        relay: &Relay,
+        task: Task,
+        followed: &mut Option<FrameReceiver>,
+    ) -> Reply {
         if relay.is_draining() {
             return Err(OpenRefused::Draining.into());
         }
@@ -94,22 +88,27 @@ impl Node {
             Task::Follow(subscription) => {
                 let handle = self.find_to_follow(subscription).await?;
                 let (listener, frames) = self.channel(&ClientSocket::at_another_node())?;
-                let is_attached = handle.is_attached;
                 self.attach(Source::Here(handle), subscription, listener).await?;
-                *followed = Some(Followed { frames, is_attached });
+                *followed = Some(frames);
                 Ok(Answer::Session(subscription.session))
             }
             Task::Open { record, warnings } => {
                 let Opened { session, frames } =
                     Box::pin(self.open_for_peer(record, warnings)).await?;
-                *followed = frames.map(|frames| Followed { frames, is_attached: true });
+                *followed = frames;
                 Ok(Answer::Session(session))
             }
             Task::Adopt(session) => self.fetched(session).await.map(|_| Answer::Session(session)),
-            Task::Find(session) => match self.parts.index.get(session) {
-                Some(_) => Ok(Answer::Session(session)),
-                None => Err(NodeError::UnknownSession(session)),
-            },
+            Task::Find(session) => {
+                let is_parked =
+                    self.parts.directory.send(GetParkedStatus(session)).await?.is_some();
+                let is_here = is_parked || self.parts.index.get(session).is_some();
+                if is_here {
+                    Ok(Answer::Session(session))
+                } else {
+                    Err(NodeError::UnknownSession(session))
+                }
+            }
             Task::List(limit) => self.list_here(limit).await.map(Answer::Sessions),
             Task::TellRoom => Ok(Answer::Room(self.parts.directory.send(GetRoom).await?)),
         }

@@ -173,15 +173,16 @@ impl Node {
 
 impl Relay {
     /// Passes frames on, and gives up a listener that takes nothing for too long. The owner cannot see its socket.
-    async fn serve_stretch(&self, session: SessionId, call: Call, listener: FrameSender) {
+    async fn serve_stretch(&self, session: SessionId, mut call: Call, listener: FrameSender) {
         let (environment, watch) = (&self.endpoint.environment, listener.watch());
         let passed_on = async {
             let passed_on = async {
-                self.pass_on(session, call, listener).await;
+                self.pass_on(session, &mut call, listener).await;
                 Ok(())
             };
             // The listener asks for the next stretch, and learns then that this node drains.
             let _ = self.unless_draining(passed_on).await;
+            call.detach();
             pending().await
         };
         let cause =
@@ -193,7 +194,7 @@ impl Relay {
         }
     }
 
-    async fn pass_on(&self, session: SessionId, mut call: Call, listener: FrameSender) {
+    async fn pass_on(&self, session: SessionId, call: &mut Call, listener: FrameSender) {
         let environment = &self.endpoint.environment;
         loop {
             let mut batch = match call.reply().await {

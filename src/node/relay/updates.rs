@@ -34,6 +34,13 @@ impl Batch {
         !self.0.is_empty() && self.0.iter().all(|(_, verdict)| verdict.is_some())
     }
 
+    /// The node that was taken for the owner has not answered as one.
+    fn forget_owner(&mut self) {
+        for (_, verdict) in &mut self.0 {
+            verdict.take_if(|it| matches!(it, CostVerdict::Elsewhere(..)));
+        }
+    }
+
     /// One verdict for each update. The outcome is unknown of those for which the owner has given none.
     fn verdicts(self, of_owner: Option<CostVerdicts>) -> CostVerdicts {
         let standing = of_owner.as_ref().and_then(|it| it.standing);
@@ -56,6 +63,7 @@ impl Node {
         let mut batch = Batch(updates.into_iter().map(|update| (update, None)).collect());
         let mut search = Search::new(self, relay, session);
         loop {
+            batch.forget_owner();
             let answered = match search.owner().await {
                 Ok(owner) => {
                     if let Owner::Peer(peer) = owner {

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use crate::ids::SessionId;
 use crate::node::messages::{
     Arrival, Deletion, FetchAbandoned, FetchDuty, FetchFailed, Found, GetParkedStatus, LeaveParked,
-    NotFetched, SessionReplaced,
+    NoRoom, NotFetched, SessionReplaced,
 };
 use crate::node::session_directory::SessionDirectory;
 use crate::protocol::status::SessionStatus;
@@ -24,6 +24,8 @@ pub struct Parked {
     expires: Option<Moment>,
     /// Somebody fetches it, and these wait for it.
     fetching: Option<Travellers>,
+    /// What came of the last try to fetch it.
+    no_room: Option<NoRoom>,
 }
 
 /// Who waits until a session has come to where it goes.
@@ -69,7 +71,10 @@ impl SessionDirectory {
         let ParkedSession { status, expires_after } = parked;
         let expires = self.environment.clock.now().after(expires_after);
         let status = Some(Box::new(status));
-        self.parked.insert(session, Parked { status, expires: Some(expires), fetching: None });
+        self.parked.insert(
+            session,
+            Parked { status, expires: Some(expires), fetching: None, no_room: None },
+        );
         travellers.tell(&Ok(()));
     }
 
@@ -93,7 +98,7 @@ impl SessionDirectory {
     pub(super) fn find_parked(&mut self, session: SessionId, ctx: &mut Context<Self>) -> Found {
         if self.let_go.is_some() && !self.is_draining && !self.unreadable.contains(&session) {
             // It may be there, though it never was here.
-            let unknown = || Parked { status: None, expires: None, fetching: None };
+            let unknown = || Parked { status: None, expires: None, fetching: None, no_room: None };
             self.parked.entry(session).or_insert_with(unknown);
         }
         let is_unsure = self.let_go.is_some() && self.is_draining;
@@ -101,7 +106,8 @@ impl SessionDirectory {
             return if is_unsure { Found::Draining } else { Found::Nowhere };
         };
         let is_new = parked.fetching.is_none();
-        let duty = is_new.then(|| FetchDuty::new(session, ctx.address().recipient()));
+        let duty = is_new
+            .then(|| FetchDuty::new(session, parked.no_room.take(), ctx.address().recipient()));
         let arrival = parked.fetching.get_or_insert_default().join();
         Found::OnItsWay { arrival, duty }
     }
@@ -190,7 +196,7 @@ impl Handler<LeaveParked> for SessionDirectory {
     fn handle(&mut self, leave: LeaveParked, _: &mut Self::Context) {
         let LeaveParked { session, expires_after } = leave;
         let expires = self.environment.clock.now().after(expires_after);
-        let parked = Parked { status: None, expires: Some(expires), fetching: None };
+        let parked = Parked { status: None, expires: Some(expires), fetching: None, no_room: None };
         self.parked.insert(session, parked);
     }
 }
@@ -213,7 +219,8 @@ impl Handler<FetchFailed> for SessionDirectory {
         let FetchFailed { session, fault } = failed;
         let Some(parked) = self.parked.get_mut(&session) else { return };
         let travellers = parked.fetching.take();
-        match fault {
+        match &fault {
+            NotFetched::NoRoom(no_room) => parked.no_room = Some(no_room.clone()),
             NotFetched::Refused(_) | NotFetched::Store(_) => {}
             NotFetched::Expired => self.forget_parked(session, SessionRemoved::Expired),
             // What is kept of it is left as it is.

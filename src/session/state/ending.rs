@@ -102,7 +102,10 @@ impl State {
             solution.as_ref().map(|state| state.residual_norm).or(self.convergence.residual_norm());
         let mut bodies = Vec::new();
         // The number of the last frame of one that is parked is kept already: it is this one's end.
-        if let Some(residual_norm) = residual_norm.filter(|_| reason != EndReason::Parked) {
+        // One that goes on elsewhere is not to be called unsolved in the middle of a stream.
+        let goes_on = self.stream.live
+            && matches!(reason, EndReason::Parked | EndReason::Moved | EndReason::Draining);
+        if let Some(residual_norm) = residual_norm.filter(|_| !goes_on) {
             bodies.push(FrameBody::ConvergenceSignal(ConvergenceSignal {
                 residual_threshold: self.summary.residual_threshold,
                 consecutive_iterations: CONSECUTIVE_STATES,

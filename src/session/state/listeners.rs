@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::ids::SubscriptionId;
 use crate::protocol::frame::{EndReason, FrameBody, Heartbeat};
-use crate::runtime::event::Event;
+use crate::runtime::event::{Event, ListenerLeft};
 use crate::session::effect::Newcomer;
 use crate::session::effect::{Alarm, Effect};
 use crate::session::messages::Subscribe;
@@ -20,6 +20,7 @@ impl State {
         self.note_wanted();
         self.told.subscriptions += 1;
         self.told.listeners += 1;
+        self.told.is_listener_awaited = false;
         let subscription = SubscriptionId(self.told.subscriptions);
         subscribe.listener.limit_updates(self.stream.x_partial_max);
         self.effects.push(Effect::Join { subscription, subscribe, is_late });
@@ -79,14 +80,18 @@ impl State {
         self.effects.push(Effect::Wake(Alarm::Heartbeat, next));
     }
 
-    pub(super) fn part(&mut self, subscription: SubscriptionId) {
+    pub(super) fn part(&mut self, subscription: SubscriptionId, cause: ListenerLeft) {
         self.effects.push(Effect::Part(subscription));
         self.told.listeners -= 1;
+        self.told.is_listener_awaited |= cause == ListenerLeft::CutOff;
         self.newcomers.retain(|newcomer| newcomer.subscription != subscription);
         if self.told.listeners == 0 {
             self.note_wanted();
             match self.limits.linger {
                 _ if !self.is_attached => {}
+                linger if self.told.is_listener_awaited && !self.has_ended() => {
+                    self.linger_for(linger.max(self.limits.restart_linger))
+                }
                 Duration::ZERO => self.end_soon(EndReason::ListenerGone),
                 linger => self.linger_for(linger),
             }

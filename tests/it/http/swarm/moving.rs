@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::http::client::{post_json, request};
+use crate::http::client::{get, post_json, request};
+use crate::http::process::Process;
 use crate::http::swarm::node::{IDENTITY, Node, PATIENT, QUICK, eventually, named};
 use crate::storage::Redis;
 
@@ -166,8 +167,70 @@ fn a_full_node_hands_an_orphan_on() {
     let [mut owner, roomy] = [PATIENT; 2].map(|flags| Node::start(&redis, flags));
     let full = with_room(&redis, QUICK, 0);
     let session = owner.open(IDENTITY);
-    add(&owner, &session, 1);
+    add(&full, &session, 1);
     owner.kill();
     assert_eq!(full.additions(&session), 1);
     assert_eq!(full.get(&session).json()["owner"], roomy.name());
+}
+
+#[test]
+fn an_orphan_without_room_anywhere_is_not_read_again_for_each_request() {
+    let redis = Redis::start();
+    let (mut owner, full) = (Node::start(&redis, PATIENT), with_room(&redis, QUICK, 0));
+    let [kept, deleted] = [IDENTITY; 2].map(|body| owner.open(body));
+    owner.drain();
+    assert!((0..50).all(|_| full.get(&kept).status == 429));
+    assert_eq!(
+        full.served(|| request(full.address, &format!("DELETE {deleted}"), &[], b"")).status,
+        204
+    );
+    owner.start_again();
+    let lives = add(&full, &kept, 1) / 10_000_000_000;
+    assert!(lives < 10, "{lives}");
+}
+
+#[test]
+fn a_session_that_ends_with_its_listener_outlasts_the_node_of_that_listener() {
+    let redis = Redis::start();
+    let owner = Node::start(&redis, &format!("{PATIENT} --linger 1h"));
+    for signal in ["-TERM", "-KILL"] {
+        let relay = with_room(&redis, PATIENT, 0);
+        let stream = post_json(relay.address, "/api/v1/solve-stream", IDENTITY);
+        let session = format!("/api/v1/sessions/{}", stream.header("weir-session-id").unwrap());
+        let has = |member: &str, value: Value| {
+            (owner.get(&session).json()[member] == value).then_some(())
+        };
+        relay.process.signal(signal);
+        eventually("the listener is gone", || has("listeners", 0.into()));
+        add(&owner, &session, 1);
+        drop(listen(&owner, &session));
+        eventually("it ends with a listener that leaves", || {
+            has("end_reason", "listener_gone".into())
+        });
+    }
+}
+
+#[test]
+fn a_node_that_advertises_a_closed_port_keeps_its_sessions() {
+    let redis = Redis::start();
+    let flags = format!("{PATIENT} --advertise 127.0.0.1:1 --store {}", redis.address());
+    let (owner, other) =
+        (Process::start(&Vec::from_iter(flags.split(' '))), Node::start(&redis, QUICK));
+    let opened = post_json(owner.address, "/api/v1/sessions", IDENTITY);
+    for _ in 0..2 {
+        let problem = get(other.address, opened.header("location").unwrap()).json();
+        assert_eq!(problem["type"], "/problems/owner-unreachable", "{problem}");
+    }
+}
+
+#[test]
+fn an_update_that_may_not_travel_counts_where_its_session_has_moved_to() {
+    let redis = Redis::start();
+    let [mut owner, other] = [PATIENT, QUICK].map(|flags| Node::start(&redis, flags));
+    let session = owner.open(IDENTITY);
+    add(&other, &session, 1);
+    owner.drain();
+    let mut update = named(2);
+    update["propagation_depth"] = 0.into();
+    assert_eq!(other.served(|| other.add(&session, update.clone())).status, 200);
 }

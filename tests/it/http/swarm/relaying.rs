@@ -161,3 +161,13 @@ fn tenants_rights_and_signed_links_hold_at_another_node() {
         assert_eq!(found, statuses, "{line}");
     }
 }
+
+#[test]
+fn a_link_between_nodes_with_different_leases_lasts_while_nothing_is_said() {
+    let redis = Redis::start();
+    let [owner, other] = [PATIENT, QUICK].map(|flags| Node::start(&redis, flags));
+    let session = owner.open(IDENTITY);
+    other.solution(&session);
+    let waited = get(other.address, &format!("{session}/solution?at_least=1&wait_ms=1500")).json();
+    assert_eq!(waited["settled"], false, "{waited}");
+}
