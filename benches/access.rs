@@ -6,9 +6,8 @@
 
 mod harness;
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::io::{BufRead, Write};
+use std::net::TcpStream;
 
 use tempfile::NamedTempFile;
 use weir::protocol::access_file::KeyHash;

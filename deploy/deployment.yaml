@@ -49,7 +49,7 @@ spec:
               value: redis://:$(REDIS_PASSWORD)@weir-redis:6379
           ports:
             - {name: http, containerPort: 3000}
-          # A server restores its sessions before it listens.
+          # A server restores its sessions before it answers.
           startupProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 1

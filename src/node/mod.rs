@@ -282,7 +282,7 @@ impl Node {
             .zip(lease)
             .and_then(|(store, lease)| Relay::start(&config, &own, placement, store, lease));
         let parts = Parts {
-            relay: relay.map(Arc::new),
+            relay,
             directory,
             index,
             verifier,

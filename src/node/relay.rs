@@ -117,7 +117,7 @@ impl Relay {
         placement: Placement,
         store: Store,
         lease: Duration,
-    ) -> Option<Self> {
+    ) -> Option<Arc<Self>> {
         let links = environment.links.clone()?;
         let endpoint = Arc::new(Endpoint::new(environment.clone(), lease));
         let spawner = Spawner(placement.place().start(|_| TaskHost));
@@ -126,7 +126,7 @@ impl Relay {
             Box::new(move |key| health.find_peer(|peer| peer.key == Some(key)).is_some());
         let peers = Peers::new(Arc::clone(&endpoint), links, spawner.clone(), has_lease);
         let (routes, draining, leaving) = Default::default();
-        Some(Self {
+        let relay = Arc::new(Self {
             endpoint,
             peers,
             spawner,
@@ -136,7 +136,22 @@ impl Relay {
             routes,
             draining,
             leaving,
-        })
+        });
+        let own = Arc::clone(&relay);
+        relay.spawner.spawn(move || async move {
+            first_of(own.draining.begun(), own.meet_newcomers()).await
+        });
+        Some(relay)
+    }
+
+    async fn meet_newcomers(&self) {
+        loop {
+            self.clock().sleep(self.endpoint.lease / 3).await;
+            join_all(
+                self.others().iter().filter_map(Peer::contact).map(|peer| self.peers.meet(peer)),
+            )
+            .await;
+        }
     }
 
     /// Ends the streams of this node's clients. Resolves when they have their ends, or at the drain limit.

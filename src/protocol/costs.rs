@@ -49,6 +49,7 @@ impl Unreadable {
 
 /// A whole body.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "there is one for each request")]
 pub enum CostBody {
     One(CostUpdate),
     /// Updates that are independent of each other: each is answered for itself.

@@ -100,6 +100,14 @@ impl Peers {
         Ok(call)
     }
 
+    /// Connects to a peer that has never answered, and hangs up. If it answers, a refusal means from then on that it is dead.
+    pub async fn meet(&self, peer: Contact) {
+        let is_new = !lock(&self.reached).contains(&peer.key);
+        if is_new && let Err(fault) = self.connect(peer).await {
+            self.endpoint.note_end(Some(peer.address.socket), &fault);
+        }
+    }
+
     fn link(self: &Arc<Self>, peer: Contact, traffic: Traffic) -> Arc<Link> {
         let connect = || {
             let (connection, outbox) = Connection::new(&self.endpoint);
@@ -127,8 +135,6 @@ impl Peers {
             }
             Err(fault) => return fault,
         };
-        lock(&self.reached).retain(|key| (self.has_lease)(*key));
-        lock(&self.reached).insert(peer.key);
         link.state.replace(Some(Ok(())));
         let mut solutions = HeldSolutions::default();
         let broken = connection.run(stream, |message| link.take(message, &mut solutions));
@@ -144,7 +150,11 @@ impl Peers {
         let connected = self.network.connect(peer.address.socket, peer.key);
         let stream =
             environment.clock.within(*lease, connected).await.ok_or(LinkFault::Silent)??;
-        self.endpoint.greet(stream).await
+        let greeted = self.endpoint.greet(stream).await?;
+        let mut reached = lock(&self.reached);
+        reached.retain(|key| (self.has_lease)(*key));
+        reached.insert(peer.key);
+        Ok(greeted)
     }
 
     /// Resolves when a peer has been without a lease for the length of one. It may still answer, but others go on with

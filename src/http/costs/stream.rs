@@ -118,6 +118,7 @@ enum Event {
 }
 
 /// A line that was cut from the stream.
+#[expect(clippy::large_enum_variant, reason = "nearly every line is of the large kind")]
 enum Cut {
     Read(ReadUpdate),
     /// Too large to be read where it arrived.

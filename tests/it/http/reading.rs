@@ -182,11 +182,12 @@ fn who_waits_for_a_session_that_is_deleted_is_answered_at_once() {
         reader.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         write!(reader, "{line} HTTP/1.1\r\nhost: {}\r\n\r\n", server.address).unwrap();
         assert_eq!(request(server.address, &format!("DELETE {session}"), &[], b"").status, 204);
-        let answer = Response::of(&line, reader);
-        // The request may be read after the session has gone.
-        if answer.status != 404 {
-            break answer.json();
+        let answer = Response::of(&line, reader).json();
+        // The request may arrive when the session has ended without a state, or has gone.
+        if answer["x"].is_array() {
+            break answer;
         }
+        assert!(answer["status"] == 404 || answer["end_reason"] == "deleted", "{answer}");
     };
     assert_eq!((&state["settled"], &state["end_reason"]), (&json!(false), &json!("deleted")));
     assert_eq!(state["x"].as_array().unwrap().len(), 3_600);

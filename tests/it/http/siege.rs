@@ -291,7 +291,8 @@ fn idle_connections_leave_the_store_its_files() {
 fn a_listener_that_comes_back_after_a_restart_is_told_what_it_has_missed() {
     let folder = tempfile::tempdir().unwrap();
     let store = folder.path().join("store");
-    let arguments = ["--store", store.to_str().unwrap()];
+    // The history is too short for all frames since the restart.
+    let arguments = ["--store", store.to_str().unwrap(), "--history", "1KiB"];
     let mut server = Process::start(&arguments);
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
     let session = open(server.address, &system);
