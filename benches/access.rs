@@ -6,7 +6,7 @@
 
 mod harness;
 
-use std::io::{BufRead, Write};
+use std::io::Write;
 use std::net::TcpStream;
 
 use tempfile::NamedTempFile;

@@ -7,7 +7,6 @@
 
 mod harness;
 
-use std::io::BufRead;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
