@@ -78,8 +78,36 @@ pub async fn listen(
     path: Path<String>,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let format = stream_format(&request)?;
-    let session = session_of(&path)?;
+    let (format, session) = (stream_format(&request)?, session_of(&path)?);
+    let is_browser_back = format == StreamFormat::Sse && last_event(&request, session).is_some();
+    match follow(request, session, format, access).await {
+        Err(problem)
+            if is_browser_back
+                && matches!(
+                    problem.0.kind,
+                    ProblemKind::Draining | ProblemKind::OwnerUnreachable
+                ) =>
+        {
+            Ok(empty_event_stream())
+        }
+        answered => answered,
+    }
+}
+
+/// A browser comes again after an empty stream, and never after any other answer than 200.
+fn empty_event_stream() -> HttpResponse {
+    HttpResponse::Ok()
+        .content_type("text/event-stream")
+        .insert_header(("cache-control", "no-store"))
+        .body(sse::STREAM_START)
+}
+
+async fn follow(
+    request: HttpRequest,
+    session: SessionId,
+    format: StreamFormat,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
     let options = listening_options(&request)?;
     // A browser that comes again asks at the address that it was given first.
     let from = last_event(&request, session).map(FrameSequence::next).or(options.from);
@@ -88,11 +116,7 @@ pub async fn listen(
         if status.state == SessionState::Ended && from > status.sequence {
             let is_draining = status.end_reason == Some(EndReason::Draining);
             return Ok(match is_draining && format == StreamFormat::Sse {
-                // A browser comes again after an empty stream, and never after any other answer than 200.
-                true => HttpResponse::Ok()
-                    .content_type("text/event-stream")
-                    .insert_header(("cache-control", "no-store"))
-                    .body(sse::STREAM_START),
+                true => empty_event_stream(),
                 false => {
                     let mut nothing_more = HttpResponse::NoContent();
                     nothing_more.insert_header(("cache-control", "no-store")).finish()

@@ -569,6 +569,8 @@ impl Node {
     /// not be.
     pub async fn drain(&self) -> usize {
         let relay = self.parts.relay.as_deref();
+        // A renewal shows what the store has just lost, while the sessions can still write it again.
+        OptionFuture::from(relay.map(Relay::refresh_peers)).await;
         // The relay comes first, so that no other node is told that a session has ended.
         let sessions = async { self.parts.directory.send(Drain).await };
         // A node that has stopped has nothing left to drain.

@@ -189,8 +189,8 @@ impl Relay {
         self.store.health.swarm().map_or_else(Vec::new, |swarm| swarm.others)
     }
 
-    /// Has the leases read again: a node may have joined a moment ago.
-    async fn refresh_peers(&self) {
+    /// Has this lease renewed and the others read again: a node may have joined a moment ago.
+    pub async fn refresh_peers(&self) {
         let refreshed = self.store.address.send(RefreshPeers { since: self.clock().now() });
         // While the store does not answer, what it has said last has to do.
         self.clock().within(self.endpoint.lease / 3, refreshed).await;

@@ -115,6 +115,8 @@ pub struct SessionStore {
     /// The latest sessions that others have taken up. What these have sent before they heard of it is not written.
     given_up: VecDeque<SessionId>,
     is_commit_due: bool,
+    /// What could not be written is tried again later. New writes do not wait for that.
+    is_retry_due: bool,
 }
 
 /// SessionStore → itself: commit what is pending. Comes after all messages that wait by then.
@@ -152,6 +154,7 @@ impl SessionStore {
             forgotten: VecDeque::new(),
             given_up: VecDeque::new(),
             is_commit_due: false,
+            is_retry_due: false,
         };
         (store, health)
     }
@@ -471,8 +474,9 @@ impl Handler<Commit> for SessionStore {
 
     fn handle(&mut self, _: Commit, ctx: &mut Self::Context) {
         self.commit(ctx);
-        if !self.pending.is_empty() && !std::mem::replace(&mut self.is_commit_due, true) {
-            run_later(ctx, &self.environment.clock, durability::retry_after(1), |_, ctx| {
+        if !self.pending.is_empty() && !std::mem::replace(&mut self.is_retry_due, true) {
+            run_later(ctx, &self.environment.clock, durability::retry_after(1), |store, ctx| {
+                store.is_retry_due = false;
                 ctx.notify(Commit);
             });
         }

@@ -84,11 +84,12 @@ impl<'a> Search<'a> {
     /// Whom to ask. A session whose owner is gone is taken up here.
     pub async fn owner(&self) -> Result<Owner, Failure> {
         let Self { node, relay, session, .. } = *self;
-        if node.parts.index.get(session).is_some() {
-            return Ok(Owner::ThisNode);
-        }
+        // What a draining node still has of its sessions is outdated: they go on elsewhere.
         if relay.is_draining() {
             return Err(Failure::Here(OpenRefused::Draining.into()));
+        }
+        if node.parts.index.get(session).is_some() {
+            return Ok(Owner::ThisNode);
         }
         if let Some(owner) = relay.routes().get(&session) {
             return Ok(Owner::Peer(*owner));
@@ -105,13 +106,26 @@ impl<'a> Search<'a> {
         if let Ok(Some(_)) = node.parts.directory.send(GetParkedStatus(session)).await {
             return Ok(Owner::ThisNode);
         }
-        match node.fetched(session).await {
-            Ok(_) => Ok(Owner::ThisNode),
-            Err(NodeError::Elsewhere { owner, .. }) => self.peer_at(owner).await,
-            Err(error @ (NodeError::UnknownSession(_) | NodeError::Store(_))) => {
-                self.ask_others().await?.ok_or(Failure::Here(error))
+        let mut asked = BTreeSet::new();
+        loop {
+            let error = match node.fetched(session).await {
+                Ok(_) => return Ok(Owner::ThisNode),
+                Err(NodeError::Elsewhere { owner, .. }) => return self.peer_at(owner).await,
+                Err(error @ NodeError::Store(_)) => {
+                    return self.ask_others().await?.ok_or(Failure::Here(error));
+                }
+                Err(error @ NodeError::UnknownSession(_)) => error,
+                Err(error) => return Err(Failure::Here(error)),
+            };
+            // The store has the last word: while the others were asked, one more node may have come back.
+            let asked_before = asked.len();
+            asked.extend(self.relay.others().iter().map(|peer| peer.key));
+            if asked.len() == asked_before {
+                return Err(Failure::Here(error));
             }
-            Err(error) => Err(Failure::Here(error)),
+            if let Some(owner) = self.ask_others().await? {
+                return Ok(owner);
+            }
         }
     }
 

@@ -59,6 +59,10 @@ fn what_failed_once_holds() {
         (1367, include_str!("../cases/worlds/death-while-writing-again-1367.yaml")),
         (1038, include_str!("../cases/worlds/latest-life-is-forgotten-1038.yaml")),
         (817, include_str!("../cases/worlds/back-at-a-former-owner-817.yaml")),
+        (5303, include_str!("../cases/worlds/back-at-a-draining-owner-5303.yaml")),
+        (3020, include_str!("../cases/worlds/drain-after-a-loss-3020.yaml")),
+        (3754, include_str!("../cases/worlds/owner-is-back-before-the-denial-3754.yaml")),
+        (714, include_str!("../cases/worlds/retry-holds-up-commits-714.yaml")),
     ] {
         let outcome = world::run(&Scenario::from_yaml(world).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

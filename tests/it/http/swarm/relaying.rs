@@ -57,6 +57,11 @@ fn an_owner_that_lives_and_cannot_be_reached_is_named_and_keeps_its_session() {
             assert_eq!(code_of(&problem), "owner-unreachable", "{problem}");
             assert_eq!(problem["owner"], owner.name(), "{problem}");
         }
+        // A browser would never come again after a 503.
+        let last = format!("{}:1", session.rsplit('/').next().unwrap());
+        let headers = [("accept", "text/event-stream"), ("last-event-id", &last)];
+        let again = request(apart.address, &format!("GET {session}/stream"), &headers, b"");
+        assert_eq!((again.status, again.text().contains("data:")), (200, false));
         assert_eq!(third.get(&session).json()["owner"], owner.name());
         owner.proxy().heal();
         assert_eq!(apart.additions(&session), 0);

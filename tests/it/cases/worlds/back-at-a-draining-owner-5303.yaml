@@ -1,0 +1,45 @@
+# After cut towards node-2 at 342 ms for 303.9 ms, then restart at 505 ms for 52.6 ms, then restart of node-2 at 529 ms, then restart of node-1 at 580 ms, frames-are-numbered does not hold for client/wind: frame 1 comes after frame 10000000014. A listener gets every frame once and in order, or is told what replaces it. It takes 4 of 8 faults and 1 of 3 clients (wind).
+name: any node answers for any session
+time_limit: 1 s
+nodes: 3
+node:
+  picoseconds_per_nonzero: 100000
+  store:
+    durability: sync
+    latency: 500 us
+    lease: 300 ms
+  workers: 1
+sessions:
+- name: wind
+  node: 2
+  system:
+    kind: convection_diffusion
+    side: 4
+    peclet: 10.0
+  method: hybrid
+  client:
+    pause: 30 ms
+    returns_after: 5 ms
+    sends_to: 0
+  costs:
+    starts_at: 5 ms
+    every: 200 ms
+    updates: 9
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    burst: 3
+faults:
+- at: 342 ms
+  kind: cut
+  peer: 2
+  lasts: 303.9 ms
+- at: 505 ms
+  kind: restart
+  lasts: 52.6 ms
+- node: 2
+  at: 529 ms
+  kind: restart
+- node: 1
+  at: 580 ms
+  kind: restart
