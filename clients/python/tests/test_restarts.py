@@ -130,7 +130,8 @@ def test_states_go_on_over_restarts(shared: Shared, by: int) -> None:
             back = datetime.now(timezone.utc)
             shared.start()
             system.add(0, 1)
-            assert next(state for state in states if state.time > back).residual_norm < 1e-7
+            # After an orderly stop no state is left out, so the first ones may be unsolved.
+            assert next(state for state in states if state.time > back and state.converged).residual_norm < 1e-7
         np.testing.assert_allclose(system.x, [4, 1, 1])
 
 
