@@ -382,6 +382,10 @@ impl LiveSolve {
                 self.has_run_ended = true;
                 Worked::Settled(work)
             }
+            // That was an earlier version. The present one gets a solve of its own.
+            SolvedAnew::Stopped(reason) if self.engine.is_solved_anew() => {
+                Worked::Stuck(LiveStop::Method(reason))
+            }
             SolvedAnew::Stopped(reason) => self.stop_with(LiveStop::Method(reason)),
             SolvedAnew::Refused(refusal) => self.stop_with(LiveStop::Refused(refusal)),
         }
@@ -454,5 +458,44 @@ impl LiveSolve {
     /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         self.engine.memory_bytes() + self.accepted.memory_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::clock::Clock;
+    use crate::runtime::stopwatch::WorkCost;
+    use crate::solver::analysis::Analysis;
+    use crate::solver::live::{Change, CostDelta};
+    use crate::solver::options::SolveOptions;
+    use crate::solver::system::{CsrMatrix, LinearSystem};
+
+    fn set_first_entry(live: &mut LiveSolve, value: f64) {
+        let mut delta = CostDelta::default();
+        delta.edit_entry(0, 0, Change::Set(value), None);
+        live.accept(
+            SourcedDelta::new(delta, None),
+            &mut Accepted::default(),
+            None,
+            Moment::default(),
+        );
+    }
+
+    #[test]
+    fn a_system_that_is_mended_while_its_failure_is_found_out_is_solved() {
+        let mut stopwatch = Stopwatch::start(&Clock::system(), WorkCost::Measured);
+        for steps in 0..12 {
+            let system = LinearSystem::new(CsrMatrix::eye(3), vec![1.0; 3]).unwrap();
+            let analysis = Analysis::of(&system);
+            let engine = Engine::new(system, analysis, None, SolveOptions::default()).unwrap();
+            let mut live = LiveSolve::of(engine).unwrap();
+            for (value, steps) in [(0.0, steps), (2.0, 100)] {
+                set_first_entry(&mut live, value);
+                (0..steps).for_each(|_| drop(live.work(&mut stopwatch)));
+            }
+            assert!(live.engine().is_settled(), "mended after {steps} steps");
+            assert!((live.engine().copy_x()[0] - 0.5).abs() < 1e-8);
+        }
     }
 }
