@@ -10,6 +10,7 @@ from __future__ import annotations
 import select
 import socket
 import time
+import weakref
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
@@ -101,6 +102,8 @@ class Connection:
             self._socket = _connect(address)
         except OSError as error:
             raise ConnectionLost(f"{address.url} cannot be reached: {error}") from error
+        # It is kept for the next request, so nobody knows which one was the last.
+        weakref.finalize(self, self._socket.close).atexit = False
         self._received = b""
         self._used = time.monotonic()
 
