@@ -9,6 +9,7 @@ pub mod entries;
 pub mod frame;
 pub mod frame_text;
 pub mod json;
+pub mod keys;
 pub mod matrix;
 pub mod ndjson;
 pub mod options;

@@ -95,8 +95,11 @@ impl RequestOptions {
             "include_solution" => set(&mut stream.include_solution, reader.boolean()?),
             "x_partial_max" => set(&mut stream.x_partial_max, x_partial_max(reader)?),
             "update_every" => set(&mut stream.update_every, update_every(reader)?),
-            // Either makes the session live: a swarm sends its costs to sessions that stay.
-            "live" | "swarm_enabled" => stream.live |= reader.boolean()?.unwrap_or(false),
+            "live" => stream.live |= reader.boolean()?.unwrap_or(false),
+            "swarm_enabled" => {
+                set(&mut stream.swarm_enabled, reader.boolean()?);
+                stream.live |= stream.swarm_enabled;
+            }
             "verification_enabled" => set(&mut stream.verification_enabled, reader.boolean()?),
             "verification_interval" => {
                 let interval = reader.integer(1..=u64::MAX)?.and_then(NonZeroU64::new);

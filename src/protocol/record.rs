@@ -98,6 +98,14 @@ struct SessionText<'a> {
     ids: Cow<'a, RecentIds>,
 }
 
+/// What follows the tenant, as MessagePack with named members, so that more can be added. It is left out where all have
+/// their defaults: a node of an earlier version then reads the record, and refuses one that it would misunderstand.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Additions {
+    swarm_enabled: bool,
+}
+
 #[derive(Serialize, Deserialize)]
 struct OptionsText<'a> {
     method: Cow<'a, str>,
@@ -192,7 +200,12 @@ impl SessionRecord {
             ids: Cow::Borrowed(accepted.ids()),
         };
         let room = 16 * matrix.nnz() + 24 * rhs.len() + 1_024;
-        sealed(SESSION, &(text, tenant.as_str()), room)
+        let additions = Additions { swarm_enabled: stream.swarm_enabled };
+        if additions == Additions::default() {
+            return sealed(SESSION, &(text, tenant.as_str()), room);
+        }
+        let additions = rmp_serde::to_vec_named(&additions).expect("a Vec takes everything");
+        sealed(SESSION, &(text, tenant.as_str(), serde_bytes::Bytes::new(&additions)), room)
     }
 
     /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(nnz).
@@ -204,10 +217,15 @@ impl SessionRecord {
         if text.session != session.bits() {
             return Err(RecordFault::Misplaced);
         }
-        let tenant = match rest {
+        let (tenant, rest) = match rest {
             // As it was written before there were tenants.
-            [] => Tenant::default(),
-            rest => Tenant::new(whole(read_first(rest)?)?),
+            [] => (Tenant::default(), rest),
+            rest => read_first(rest).map(|(name, rest)| (Tenant::new(name), rest))?,
+        };
+        let additions = match rest {
+            [] => Additions::default(),
+            rest => rmp_serde::from_slice(whole(read_first(rest)?)?)
+                .map_err(|fault| RecordFault::Unreadable(fault.to_string()))?,
         };
         let n = text.rhs.len();
         let [pointers, indices] = [text.pointers, text.indices].map(Cow::into_owned);
@@ -232,7 +250,7 @@ impl SessionRecord {
             opened_at: Timestamp { unix_microseconds: text.opened_at },
             is_attached: text.is_attached,
             options: text.options.read()?,
-            stream: text.stream.read(),
+            stream: text.stream.read(&additions),
             checkpoint,
         })
     }
@@ -390,6 +408,7 @@ impl StreamText {
             flush_interval,
             linger,
             live,
+            swarm_enabled: _,
             verification_enabled,
             verification_interval,
         } = stream;
@@ -412,7 +431,7 @@ impl StreamText {
         }
     }
 
-    fn read(self) -> StreamOptions {
+    fn read(self, additions: &Additions) -> StreamOptions {
         StreamOptions {
             time_budget: self.time_budget,
             x_partial_max: self.x_partial_max.map_or(XPartialMax::All, XPartialMax::AtMost),
@@ -421,6 +440,7 @@ impl StreamText {
             flush_interval: self.flush_interval,
             linger: self.linger,
             live: self.live,
+            swarm_enabled: additions.swarm_enabled,
             verification_enabled: self.verification_enabled,
             verification_interval: self.verification_interval,
         }

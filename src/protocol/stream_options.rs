@@ -26,6 +26,8 @@ pub struct StreamOptions {
     pub linger: Option<Duration>,
     /// Whether the session stays when its solve is done, to take changes of costs.
     pub live: bool,
+    /// Whether validators certify its solved states. Only a live session has it.
+    pub swarm_enabled: bool,
     /// Whether the session checks its states unasked: the one that it calls solved in full, others by rows
     /// that are drawn.
     pub verification_enabled: bool,
@@ -43,6 +45,7 @@ impl Default for StreamOptions {
             flush_interval: None,
             linger: None,
             live: false,
+            swarm_enabled: false,
             verification_enabled: true,
             verification_interval: verification::INTERVAL,
         }

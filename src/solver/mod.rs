@@ -22,6 +22,7 @@ pub mod outcome;
 pub mod picture;
 pub mod probe;
 pub mod proof;
+pub mod replica;
 pub mod solved;
 pub mod sparsity;
 pub mod system;

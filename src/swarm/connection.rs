@@ -120,7 +120,7 @@ impl Endpoint {
                 return Err(LinkFault::OtherVersion(version));
             }
             let lease = Duration::from_millis(stream.read_u32().await?.into());
-            Ok(Greeted { stream, silence_limit: lease.max(self.lease) })
+            Ok(Greeted { stream, version, silence_limit: lease.max(self.lease) })
         };
         self.environment.clock.within(self.lease, exchanged).await.ok_or(LinkFault::Silent)?
     }
@@ -128,6 +128,8 @@ impl Endpoint {
 
 /// A connection whose ends understand each other.
 pub struct Greeted {
+    /// That of the peer.
+    pub version: u32,
     stream: Box<dyn ByteStream>,
     silence_limit: Duration,
 }
@@ -207,7 +209,7 @@ impl Connection {
     /// Writes what is handed in, and gives `take` each message that arrives, until the connection ends.
     pub async fn run(
         self,
-        Greeted { stream, silence_limit }: Greeted,
+        Greeted { stream, silence_limit, .. }: Greeted,
         take: impl FnMut(Message) -> Result<(), BrokenMessage>,
     ) -> LinkFault {
         let Self { outbox, queue } = self;

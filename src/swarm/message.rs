@@ -26,7 +26,7 @@ use crate::swarm::node_error::NodeError;
 use crate::swarm::pieces::{BrokenMessage, PIECE_BYTES_MAX};
 
 /// Of these messages. Nodes understand each other if their versions differ by one at most.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 /// Deeper than any message is nested.
 const DEPTH_MAX: usize = 32;
 /// Edits or entries that still make a short message.
@@ -130,6 +130,19 @@ pub enum Traffic {
 }
 
 impl Task {
+    /// The first [`VERSION`] that understands it.
+    pub fn version(&self) -> u32 {
+        match self {
+            Self::Answer(_, question) => question.version(),
+            Self::Follow(_)
+            | Self::Open { .. }
+            | Self::Adopt(_)
+            | Self::Find(_)
+            | Self::List(_)
+            | Self::TellRoom => 1,
+        }
+    }
+
     pub fn traffic(&self) -> Traffic {
         let is_short = match self {
             Self::Answer(_, question) => question.is_short(),
@@ -152,6 +165,19 @@ impl Question {
             | Self::Entries(_)
             | Self::Verify(_)
             | Self::Picture => Right::Read,
+        }
+    }
+
+    fn version(&self) -> u32 {
+        match self {
+            Self::Status
+            | Self::Residuals
+            | Self::Read { .. }
+            | Self::Costs(_)
+            | Self::Entries(_)
+            | Self::Verify(_)
+            | Self::Picture
+            | Self::Delete => 1,
         }
     }
 

@@ -36,8 +36,8 @@ pub struct Peers {
 
 struct Link {
     outbox: Outbox,
-    /// None while it connects; then whether it takes new calls.
-    state: Watched<Option<Result<(), LinkFault>>>,
+    /// None while it connects; then the version of the peer, as long as it takes new calls.
+    state: Watched<Option<Result<u32, LinkFault>>>,
     calls: Mutex<Calls>,
     /// Told when the last call to a node that leaves is over.
     is_done: Notify,
@@ -83,7 +83,7 @@ impl Peers {
     /// Sends a request.
     ///
     /// # Errors
-    /// The peer cannot be reached. It has certainly not got the request.
+    /// The peer cannot be reached, or would not understand. It has certainly not got the request.
     pub async fn call(
         self: &Arc<Self>,
         peer: Contact,
@@ -93,7 +93,10 @@ impl Peers {
             return Err(LinkFault::LeaseLost);
         }
         let link = self.link(peer, request.task.traffic());
-        link.state.find(|state| state.is_some().then_some(())).await;
+        let version = link.state.find(Clone::clone).await?;
+        if version < request.task.version() {
+            return Err(LinkFault::OtherVersion(version));
+        }
         let mut call = link.begin_call()?;
         call.link.outbox.send(Message::Ask(call.id, request)).await?;
         call.is_at_peer = true;
@@ -135,7 +138,7 @@ impl Peers {
             }
             Err(fault) => return fault,
         };
-        link.state.replace(Some(Ok(())));
+        link.state.replace(Some(Ok(stream.version)));
         let mut solutions = HeldSolutions::default();
         let broken = connection.run(stream, |message| link.take(message, &mut solutions));
         let done = async {

@@ -138,3 +138,15 @@ def test_what_stays_away_is_an_error_after_the_patience_with_it(server: weir.Ser
     with pytest.raises(weir.ServerError, match="0.2 s"):
         system.add(0, 1)
     weir.connect(None)
+
+
+def test_connections_that_are_no_longer_used_are_closed_without_a_warning(server: weir.Server) -> None:
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        other = weir.Server(server.url, server.address().key)
+        other.ask("GET", "health")
+        cycle: list[object] = [other.connect()]
+        cycle.append(cycle)
+        del other, cycle
+        gc.collect()
+    assert not caught

@@ -1,0 +1,112 @@
+//! Ed25519 keys and signatures (RFC 8032) of validators and agents, and how bytes are written in documents.
+
+use std::fmt;
+use std::str::FromStr;
+
+use ed25519_dalek::Signer;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+/// `N` bytes, written as twice as many hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Hex<const N: usize>(pub [u8; N]);
+
+pub type Signature = Hex<64>;
+
+/// A public key for which only the holder of its secret can sign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Hex<32>", into = "Hex<32>")]
+pub struct VerifyingKey(ed25519_dalek::VerifyingKey);
+
+/// A secret key. `Debug` shows its public half alone.
+#[derive(Debug, Clone)]
+pub struct SigningKey(ed25519_dalek::SigningKey);
+
+/// Why a text is no key, signature or digest. The text is not repeated: it may be a secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum KeyFault {
+    #[error("expected {expected} hexadecimal digits, found {found}")]
+    Length { expected: usize, found: usize },
+    #[error("expected hexadecimal digits, found {0:?}")]
+    NoDigit(char),
+    #[error("expected an Ed25519 public key, found no point of the curve")]
+    NoPoint,
+    #[error("expected an Ed25519 public key, found a point for which anybody can sign")]
+    Weak,
+}
+
+impl SigningKey {
+    /// The key of these 32 secret, random bytes.
+    pub fn from_secret(secret: [u8; 32]) -> Self {
+        Self(ed25519_dalek::SigningKey::from_bytes(&secret))
+    }
+
+    pub fn public(&self) -> VerifyingKey {
+        VerifyingKey(self.0.verifying_key())
+    }
+
+    /// Draws nothing: equal messages have equal signatures.
+    pub fn sign(&self, message: &[u8]) -> Signature {
+        Hex(self.0.sign(message).to_bytes())
+    }
+}
+
+impl VerifyingKey {
+    pub fn has_signed(&self, message: &[u8], signature: &Signature) -> bool {
+        self.0.verify_strict(message, &ed25519_dalek::Signature::from_bytes(&signature.0)).is_ok()
+    }
+}
+
+impl TryFrom<Hex<32>> for VerifyingKey {
+    type Error = KeyFault;
+
+    fn try_from(Hex(bytes): Hex<32>) -> Result<Self, KeyFault> {
+        let key = ed25519_dalek::VerifyingKey::from_bytes(&bytes).map_err(|_| KeyFault::NoPoint)?;
+        if key.is_weak() { Err(KeyFault::Weak) } else { Ok(Self(key)) }
+    }
+}
+
+impl From<VerifyingKey> for Hex<32> {
+    fn from(key: VerifyingKey) -> Self {
+        Self(key.0.to_bytes())
+    }
+}
+
+impl<const N: usize> FromStr for Hex<N> {
+    type Err = KeyFault;
+
+    fn from_str(text: &str) -> Result<Self, KeyFault> {
+        let mut bytes = [0; N];
+        for (at, letter) in text.chars().enumerate() {
+            let digit = letter.to_digit(16).ok_or(KeyFault::NoDigit(letter))?;
+            if let Some(byte) = bytes.get_mut(at / 2) {
+                *byte = *byte << 4 | digit as u8;
+            }
+        }
+        let (expected, found) = (2 * N, text.len());
+        if found == expected { Ok(Self(bytes)) } else { Err(KeyFault::Length { expected, found }) }
+    }
+}
+
+impl<const N: usize> fmt::Display for Hex<N> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl<const N: usize> fmt::Debug for Hex<N> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl<const N: usize> Serialize for Hex<N> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_str(self)
+    }
+}
+
+impl<'de, const N: usize> Deserialize<'de> for Hex<N> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        String::deserialize(from)?.parse().map_err(de::Error::custom)
+    }
+}
