@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::{Child, ChildStdout, Command, ExitCode, Stdio, id};
 use std::time::Duration;
@@ -12,11 +12,16 @@ use futures_util::future::{Either, select};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::duration::parse_lease;
+use crate::cli::keygen::{at, read_list, validator_of, write_list};
 use crate::cli::serve::next_signal;
+use crate::policy::quorum::quorum_of;
 use crate::runtime::clock::Clock;
 
 /// How often it is looked whether all are there.
 const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
+/// Where validators are listed, and the folder of their keys.
+const LIST: &str = "validators.json";
+const KEYS: &str = "validators";
 
 /// Start several servers that answer for and take over each other's sessions
 ///
@@ -24,9 +29,13 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
 /// with this command. On several machines, run `weir serve --store redis://HOST` on each.
 #[derive(Debug, Args)]
 pub struct ClusterArguments {
-    /// How many servers
-    #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=16))]
+    /// How many servers; 4 with --validators
+    #[arg(long, value_name = "COUNT", default_value_t = 3, default_value_if("validators", "true", "4"), value_parser = clap::value_parser!(u16).range(1..=16))]
     nodes: u16,
+    /// Make each server a validator, so that solutions can be certified. Their list is written to validators.json, their
+    /// keys to validators/; both are used again the next time
+    #[arg(long)]
+    validators: bool,
     /// Of the first server; the others have the next ones. 0 takes free ones
     #[arg(short, long, value_name = "PORT", default_value_t = 3000)]
     port: u16,
@@ -70,6 +79,7 @@ pub fn run(arguments: &ClusterArguments) -> ExitCode {
 }
 
 fn start(arguments: &ClusterArguments) -> Result<Vec<Started>, String> {
+    let keys = if arguments.validators { make_validators(arguments.nodes)? } else { vec![] };
     let mut started = vec![];
     let store = match &arguments.store {
         Some(store) => store.clone(),
@@ -86,12 +96,38 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<Started>, String> {
             0 => 0,
             first => first.checked_add(number).ok_or("there are no ports above 65535")?,
         };
-        let (node, address) = start_node(&weir, port, &store, arguments.lease)?;
+        let (node, address) =
+            start_node(&weir, port, &store, arguments.lease, keys.get(usize::from(number)))?;
         addresses.push((node.child.id(), address));
         started.push(node);
     }
-    describe(&addresses);
+    say!("{} servers share a Redis:\n", addresses.len());
+    for (process, address) in &addresses {
+        say!("  {address}   process {process}");
+    }
+    if arguments.validators {
+        suggest_certificate(&addresses)
+    } else {
+        suggest_failover(&addresses)
+    }
     Ok(started)
+}
+
+/// Gives the files of the keys. A list that is there already is never replaced: certificates may depend on it.
+fn make_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
+    let (list, folder) = (Path::new(LIST), Path::new(KEYS));
+    let keys: Vec<_> =
+        (1..=nodes).map(|number| folder.join(format!("node-{number}.key"))).collect();
+    let validators = || keys.iter().map(|key| validator_of(key)).collect::<Result<Vec<_>, _>>();
+    if !list.exists() {
+        std::fs::create_dir_all(folder).map_err(at(folder))?;
+        write_list(list, validators()?)?;
+    } else if !keys.iter().all(|key| key.exists()) || read_list(list)?.all() != validators()? {
+        return Err(format!(
+            "{LIST} lists other validators than {nodes} of {KEYS}/: move it away, or start in another folder"
+        ));
+    }
+    Ok(keys)
 }
 
 /// A Redis in memory, on a free port of this machine.
@@ -121,6 +157,7 @@ fn start_node(
     port: u16,
     store: &str,
     lease: Duration,
+    key: Option<&PathBuf>,
 ) -> Result<(Started, String), String> {
     let mut command = Command::new(weir);
     command.args(["serve", "--port", &port.to_string(), "--parent", &id().to_string()]);
@@ -132,6 +169,9 @@ fn start_node(
         "--lease",
         &format!("{}ms", lease.as_millis()),
     ]);
+    if let Some(key) = key {
+        command.args(["--validators", LIST, "--key"]).arg(key);
+    }
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.spawn().map_err(|error| format!("no server starts: {error}"))?;
     let mut output = child.stdout.take().map(BufReader::new);
@@ -150,11 +190,20 @@ fn start_node(
     }
 }
 
-fn describe(nodes: &[(u32, String)]) {
-    say!("{} servers share a Redis:\n", nodes.len());
-    for (process, address) in nodes {
-        say!("  {address}   process {process}");
-    }
+fn suggest_certificate(nodes: &[(u32, String)]) {
+    let [(_, first), ..] = nodes else { return };
+    say!(
+        "\nThey are the validators of {LIST}. Solve a system, fetch its certificate, and check that:\n\n  \
+         SESSION=$(curl -s '{first}/api/v1/sessions?swarm_enabled=true' -H 'accept: text/plain' \\\n       \
+         -H 'content-type: application/json' -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}')\n  \
+         curl -s \"$SESSION/certificate?include_solution=1\" -o certificate.json\n  \
+         weir verify-certificate certificate.json --validators {LIST}\n\n\
+         A certificate takes {} of them, and the check none. Ctrl-C ends them.",
+        quorum_of(nodes.len())
+    );
+}
+
+fn suggest_failover(nodes: &[(u32, String)]) {
     let [(process, first), others @ ..] = nodes else { return };
     say!(
         "\nOpen a session that stays solved at the first, kill that, and ask the others:\n\n  \

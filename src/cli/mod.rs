@@ -26,6 +26,7 @@ mod demo;
 mod duration;
 mod generate;
 mod key;
+mod keygen;
 mod man;
 mod picture;
 mod replay;
@@ -34,6 +35,7 @@ mod serve;
 mod simulate;
 mod solve;
 mod text;
+mod verify_certificate;
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -53,6 +55,8 @@ enum Command {
     Serve(Box<serve::ServeArguments>),
     Cluster(cluster::ClusterArguments),
     Key(key::KeyArguments),
+    Keygen(keygen::KeygenArguments),
+    VerifyCertificate(verify_certificate::VerifyArguments),
     Solve(Box<solve::SolveArguments>),
     Simulate(simulate::SimulateArguments),
     Replay(replay::ReplayArguments),
@@ -75,6 +79,8 @@ pub fn main() -> ExitCode {
         Command::Serve(arguments) => serve::run(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Key(arguments) => key::run(&arguments),
+        Command::Keygen(arguments) => keygen::run(&arguments),
+        Command::VerifyCertificate(arguments) => verify_certificate::run(&arguments),
         Command::Solve(arguments) => solve::run(&arguments),
         Command::Simulate(arguments) => simulate::run(&arguments),
         Command::Replay(arguments) => replay::run(&arguments),

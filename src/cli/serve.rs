@@ -2,6 +2,7 @@
 
 mod access;
 mod keeping;
+mod validating;
 
 use std::io::{self, IsTerminal};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -102,6 +103,8 @@ pub struct ServeArguments {
     limits: LimitArguments,
     #[command(flatten)]
     keeping: KeepingArguments,
+    #[command(flatten)]
+    validating: validating::ValidatingArguments,
 }
 
 #[derive(Debug, Args)]
@@ -167,6 +170,7 @@ impl ServeArguments {
             session_idle_max: limits.max_idle,
             parkable_after: limits.rests_after,
             memory_bytes_max: limits.max_memory,
+            copies_bytes_max: self.validating.max_copies,
             history_bytes_max: usize::try_from(limits.history).unwrap_or(usize::MAX),
             stall_limit: limits.stall_limit,
             session_duration_max: limits.max_session_duration,
@@ -255,6 +259,13 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         Ok(tls) => http.tls = tls,
         Err(code) => return code,
     }
+    let keys = match arguments.validating.keys() {
+        Ok(keys) => keys,
+        Err(fault) => {
+            complain!("weir: {fault}");
+            return ExitCode::from(2);
+        }
+    };
     let cannot_listen = |error: io::Error| {
         complain!("weir: cannot listen on {address}: {error}");
         complain!("      try another address with --bind, such as --bind 127.0.0.1:0");
@@ -293,6 +304,9 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
                 return cannot_listen(error);
             }
             http.links = Some(links);
+        } else if keys.is_some() {
+            complain!("weir: validators meet at a Redis: name it with --store redis://HOST");
+            return ExitCode::from(2);
         }
         let authenticator = arguments.access.authenticator(bound, storage.as_deref_mut());
         match authenticator {
@@ -304,7 +318,7 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             Err(code) => return code,
         };
         let links = http.links.clone().map(|links| links as _);
-        let node = Node::launch_with(&node, NodeId(0), storage, links, recording);
+        let node = Node::launch_with(&node, NodeId(0), storage, links, keys, recording);
         if let Err(code) = restore(&node).await {
             return code;
         }

@@ -160,6 +160,18 @@ impl From<QuestionUnavailable> for Problem {
             QuestionUnavailable::OutOfRange { .. } => {
                 Self::new(ProblemKind::InvalidRequest, error.to_string())
             }
+            QuestionUnavailable::NotCertified => {
+                Self::new(ProblemKind::NotCertified, error.to_string()).with_way_out(
+                    "open it with `swarm_enabled`, at `weir cluster --validators` or its like",
+                )
+            }
+            QuestionUnavailable::NotCertifiedYet => {
+                Self::new(ProblemKind::SolutionNotReady, error.to_string())
+                    .with_retry_after(RETRY_AFTER_LIMIT)
+                    .with_way_out(
+                        "allow more with `wait_ms`; the session's status names any obstacle",
+                    )
+            }
             QuestionUnavailable::InSetUp => {
                 Self::new(ProblemKind::SolutionNotReady, error.to_string())
                     .with_retry_after(RETRY_AFTER_LIMIT)

@@ -5,6 +5,7 @@ mod abortable_body;
 pub mod access;
 mod address;
 mod body;
+mod certificate;
 mod coding;
 mod connection;
 mod costs;

@@ -7,8 +7,8 @@ use actix_web::{HttpRequest, ResponseError, Route};
 
 use crate::http::error::{HttpProblem, method_not_allowed};
 use crate::http::{
-    costs, entries, examples, openapi, pages, picture, sessions, solution, solve_stream, swarm,
-    verify, websocket,
+    certificate, costs, entries, examples, openapi, pages, picture, sessions, solution,
+    solve_stream, swarm, verify, websocket,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -71,6 +71,10 @@ fn resources() -> Vec<Resource> {
         resource(
             "/api/v1/sessions/{id}/residuals",
             vec![(Method::GET, web::get().to(sessions::residuals))],
+        ),
+        resource(
+            "/api/v1/sessions/{id}/certificate",
+            vec![(Method::GET, web::get().to(certificate::certificate))],
         ),
         resource(
             "/api/v1/sessions/{id}/link",

@@ -27,7 +27,8 @@ pub async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse,
         [describe(own, sessions, true)].into_iter().chain(others).collect()
     });
     let refused_links = sessions.and(access.node.refused_links());
-    let status = SwarmStatus { nodes, refused_links, outdated_ms };
+    let (validators, contradictions) = (access.node.validators(), access.node.contradictions());
+    let status = SwarmStatus { nodes, validators, contradictions, refused_links, outdated_ms };
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
 }
 

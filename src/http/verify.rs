@@ -1,11 +1,12 @@
 //! `POST /api/v1/verify`: rows of a live session's state are looked at afresh, drawn by the node, named by
-//! the client, or all of them.
+//! the client, or all of them. The validators may be asked for a certificate, too.
 
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::Access;
 use crate::http::body::{BodyKind, kind_of};
+use crate::http::certificate::certify;
 use crate::http::error::HttpProblem;
 use crate::http::negotiation::negotiate;
 use crate::http::received::items_of;
@@ -44,7 +45,14 @@ pub async fn verify(
 /// # Errors
 /// The session takes no questions, or has no such rows.
 pub async fn check(access: &Access, asked: VerifyRequest) -> Result<Vec<u8>, Problem> {
-    let VerifyRequest { session, looks_at, warnings } = asked;
+    let VerifyRequest { session, looks_at, certificate, warnings } = asked;
+    // This comes first: it waits for a solved state.
+    let certification = match certificate {
+        Some(request) => {
+            Some(certify(access, session, request).await.map_err(|problem| *problem.0)?)
+        }
+        None => None,
+    };
     let challenge = match &looks_at {
         LooksAt::Probes(probes) => Challenge::Random { probes: *probes },
         LooksAt::Rows(rows) => Challenge::Rows(rows.clone()),
@@ -58,7 +66,13 @@ pub async fn check(access: &Access, asked: VerifyRequest) -> Result<Vec<u8>, Pro
         (Err(unavailable), _) => return Err(unavailable.into()),
     };
     let result = VerificationResult::from(verification);
-    Ok(to_json(&VerifyAnswer { session, timestamp: access.clock.wall(), result, warnings }))
+    Ok(to_json(&VerifyAnswer {
+        session,
+        timestamp: access.clock.wall(),
+        result,
+        certification,
+        warnings,
+    }))
 }
 
 /// Rows that there are not.

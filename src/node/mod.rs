@@ -54,6 +54,7 @@ use crate::runtime::config::NodeConfig;
 use crate::runtime::entropy::Entropy;
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
+use crate::runtime::keys::Keys;
 use crate::runtime::links::Links;
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Recorder;
@@ -68,6 +69,7 @@ use crate::session::restoring::{self, Ready};
 use crate::session::session_index::SessionIndex;
 use crate::solver::engine::Engine;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
+use crate::swarm::consensus_coordinator::{ConsensusCoordinator, Surroundings};
 use crate::swarm::message::Subscription;
 pub use crate::swarm::node_error::NodeError;
 
@@ -246,6 +248,7 @@ impl Node {
         let index = SessionIndex::default();
         let listed = index.clone();
         let (mut store, lease) = (None, storage.as_ref().and_then(|storage| storage.lease()));
+        let mut relay = None;
         let directory = SessionDirectory::create(|ctx| {
             let directory = actix::AsyncContext::address(ctx);
             store = storage.map(|storage| {
@@ -268,19 +271,29 @@ impl Node {
                     warnings,
                 }
             });
+            relay = store
+                .clone()
+                .zip(lease)
+                .and_then(|(store, lease)| Relay::start(&config, &own, placement, store, lease));
+            let coordinators =
+                relay.as_ref().and_then(Relay::for_coordinators).map(|it| (placement.place(), it));
             let keeping = store.clone();
             let shared = store.as_ref().filter(|store| store.is_shared);
             let let_go = shared.map(|store| store.address.clone().recipient());
             let forget_kept = store.as_ref().map(|store| store.address.clone().recipient());
-            let around = Around { threads, queue, directory, verifier: checks, store: keeping };
+            let around = Around {
+                threads,
+                queue,
+                directory,
+                verifier: checks,
+                store: keeping,
+                coordinators,
+            };
             let start_session = session_factory(config.clone(), environment.clone(), around);
             let start_session = Box::new(start_session);
             SessionDirectory::new(environment, &config, start_session, forget_kept, let_go, listed)
         });
-        let relay = store
-            .clone()
-            .zip(lease)
-            .and_then(|(store, lease)| Relay::start(&config, &own, placement, store, lease));
+
         let parts = Parts {
             relay,
             directory,
@@ -321,16 +334,17 @@ impl Node {
     /// Starts a node on the real clock, with chance from the operating system and a recorder that
     /// counts and logs. To be called inside a running actix system.
     pub fn launch(config: &NodeConfig, node: NodeId) -> Self {
-        Self::launch_with(config, node, None, None, None)
+        Self::launch_with(config, node, None, None, None, None)
     }
 
-    /// The same, with a storage if its live sessions are to outlast it, links if other nodes share that, and a
-    /// recording if what it does is to be written down.
+    /// The same, with a storage if its live sessions are to outlast it, links if other nodes share that, keys if
+    /// some of them are validators, and a recording if what it does is to be written down.
     pub fn launch_with(
         config: &NodeConfig,
         node: NodeId,
         storage: Option<Box<dyn Storage>>,
         links: Option<Arc<dyn Links>>,
+        keys: Option<Arc<Keys>>,
         recording: Option<Recording>,
     ) -> Self {
         let clock = Clock::system();
@@ -343,6 +357,7 @@ impl Node {
             clock,
             work_cost: WorkCost::Measured,
             links,
+            keys,
             mishaps: None,
         };
         let started = Self::start(config, environment, Placement::Threads, storage);
@@ -696,6 +711,8 @@ struct Around {
     directory: Addr<SessionDirectory>,
     verifier: Addr<Verifier>,
     store: Option<Store>,
+    /// Where the node has a list of validators.
+    coordinators: Option<(Place, Surroundings)>,
 }
 
 fn session_factory(
@@ -703,7 +720,7 @@ fn session_factory(
     environment: Environment,
     around: Around,
 ) -> impl Fn(SessionSeed) -> SessionHandle + Send {
-    let Around { threads, queue, directory, verifier, store } = around;
+    let Around { threads, queue, directory, verifier, store, coordinators } = around;
     let opened = std::cell::Cell::new(0usize);
     move |mut seed| {
         let order = seed.engine.system().order();
@@ -712,7 +729,8 @@ fn session_factory(
         let SessionThread { place, inline, detector } = &threads[opened.get() % threads.len()];
         opened.set(opened.get().wrapping_add(1));
         let (session, has_left) = (seed.session, Arc::<AtomicBool>::default());
-        let links = SessionLinks {
+        let mut links = SessionLinks {
+            coordinator: None,
             has_left: Arc::clone(&has_left),
             inline: inline.clone(),
             queue: queue.clone().recipient(),
@@ -730,7 +748,14 @@ fn session_factory(
             }),
         };
         let (environment, config) = (environment.clone(), config.clone());
-        let address = place.start(move |_| Session::new(seed, environment, &config, links));
+        let coordinators = coordinators.clone().filter(|_| seed.stream.swarm_enabled);
+        let address = place.start(move |ctx: &mut Context<Session>| {
+            links.coordinator = coordinators.map(|(place, around)| {
+                let of = actix::AsyncContext::address(ctx).recipient();
+                place.start(move |_| ConsensusCoordinator::new(around, session, of)).recipient()
+            });
+            Session::new(seed, environment, &config, links)
+        });
         SessionHandle {
             session,
             tenant,
@@ -741,6 +766,7 @@ fn session_factory(
             entries: address.clone().recipient(),
             probes: address.clone().recipient(),
             matrix: address.clone().recipient(),
+            certificate: address.clone().recipient(),
             residuals: detector.clone().recipient(),
             forget_residuals: detector.clone().recipient(),
             unknowns: order,

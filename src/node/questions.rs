@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::Node;
 use crate::policy::residuals::ResidualHistory;
+use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::status::SessionStatus;
 use crate::session::messages::{
     Challenge, CostVerdicts, CostsUnavailable, QuestionUnavailable, Reading, SolutionState,
@@ -123,6 +124,18 @@ impl Node {
         asked: Challenge,
     ) -> Result<Verification, QuestionUnavailable> {
         Ok(*answer!(self, session, Question::Verify(asked) => Verification))
+    }
+
+    /// What the validators have made of a solved state. Where too few have signed in time, it has no certificate.
+    ///
+    /// # Errors
+    /// Nobody certifies the session, or it was not solved in time.
+    pub async fn certify(
+        &self,
+        session: SessionId,
+        request: CertificateRequest,
+    ) -> Result<Certification, NodeError> {
+        Ok(*answer!(self, session, Question::Certificate(request) => Certification))
     }
 
     /// How `x` of a session may be drawn, by the matrix as it is now. One is made at a time, so that at most one copy of

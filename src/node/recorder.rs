@@ -89,6 +89,9 @@ impl Totals {
             | Event::SessionRemoved { .. }
             | Event::Relayed { .. }
             | Event::LinkRefused { .. }
+            | Event::CopyDiffers { .. }
+            | Event::Contradicted { .. }
+            | Event::LedgerFailed { .. }
             | Event::PeerFound { .. }
             | Event::PeerLost { .. }
             | Event::DrainStarted { .. } => {}
@@ -197,7 +200,11 @@ impl Reader {
             | Event::SetUpFailed { .. }
             | Event::RestoreFailed { .. }
             | Event::NoLongerKept { .. } => tracing::error!(%node, "{event}"),
-            Event::PeerLost { .. } | Event::LinkRefused { .. } => tracing::warn!(%node, "{event}"),
+            Event::PeerLost { .. }
+            | Event::LinkRefused { .. }
+            | Event::CopyDiffers { .. }
+            | Event::Contradicted { .. }
+            | Event::LedgerFailed { .. } => tracing::warn!(%node, "{event}"),
             Event::SessionOpened { .. }
             | Event::SessionRestored { .. }
             | Event::SessionEnded { .. }

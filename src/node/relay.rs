@@ -4,6 +4,7 @@
 //! - `updates` says which updates may be sent again.
 //! - `streams` brings frames to the listeners of this node, from one owner after the other.
 //! - `room` has other nodes take the sessions for which this one has no room.
+//! - `validators` finds the witnesses of the sessions that are certified.
 //! - `serving` answers other nodes. It never relays: a request for a session that is not here goes back to its asker.
 
 mod room;
@@ -11,6 +12,7 @@ mod search;
 mod serving;
 mod streams;
 mod updates;
+mod validators;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -47,6 +49,7 @@ pub struct Relay {
     store: Store,
     config: NodeConfig,
     transit: Transit,
+    validation: Option<validators::Validation>,
     /// Where sessions were found last.
     routes: Mutex<BTreeMap<SessionId, Contact>>,
     /// Begins when the node drains. Each stream to a client holds it up.
@@ -133,6 +136,7 @@ impl Relay {
             store,
             config: config.clone(),
             transit: Transit::default(),
+            validation: validators::Validation::start(config, environment, placement),
             routes,
             draining,
             leaving,
@@ -147,10 +151,11 @@ impl Relay {
     async fn meet_newcomers(&self) {
         loop {
             self.clock().sleep(self.endpoint.lease / 3).await;
-            join_all(
-                self.others().iter().filter_map(Peer::contact).map(|peer| self.peers.meet(peer)),
-            )
-            .await;
+            let meet = async |peer| {
+                self.peers.meet(peer).await;
+                self.get_to_know(peer).await;
+            };
+            join_all(self.others().iter().filter_map(Peer::contact).map(meet)).await;
         }
     }
 

@@ -11,6 +11,7 @@ pub mod idempotence;
 pub mod invariants;
 pub mod ownership;
 pub mod planning;
+pub mod quorum;
 pub mod quota;
 pub mod remedy;
 pub mod residuals;

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::correcting::Cause;
+use crate::protocol::certification::SwarmConsensus;
 use crate::protocol::frame::schema::cause_schema;
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::timestamp::Timestamp;
@@ -221,6 +222,10 @@ pub struct IterationUpdate {
     /// What the last check found, once there was one.
     #[serde(flatten)]
     pub verification: Option<LastCheck>,
+    /// In a session that validators certify.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub swarm_consensus: Option<SwarmConsensus>,
 }
 
 /// What an update says of the last check before it.
@@ -364,8 +369,17 @@ pub struct CorrectionMade {
 pub struct ConvergenceSignal {
     pub residual_threshold: f64,
     pub consecutive_iterations: u64,
+    /// The part of the validators that makes a certificate, in a session that they certify. `converged` does not wait
+    /// for them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub swarm_agreement: Option<f64>,
     pub residual_norm: f64,
     pub iterations_below_threshold: u64,
+    /// The part of them that has confirmed the last state that they were asked about, which is an earlier one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub swarm_consensus: Option<f64>,
     pub converged: bool,
     /// The version of the system that this is said of, in a live session: criteria and state are those
     /// of that version. Each version has one signal at most, and versions that were overtaken have none.

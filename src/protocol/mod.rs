@@ -3,6 +3,8 @@
 
 pub mod access_file;
 pub mod announcement;
+pub mod certificate;
+pub mod certification;
 pub mod costs;
 pub mod duration;
 pub mod entries;
@@ -27,5 +29,6 @@ pub mod stream_format;
 pub mod stream_options;
 pub mod timestamp;
 pub mod upload;
+pub mod validators;
 pub mod verification;
 pub mod warning;

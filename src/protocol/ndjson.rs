@@ -112,8 +112,7 @@ fn write_opened(object: &mut JsonObject<'_>, opened: &SessionOpened) {
         .optional_integer("time_budget_ms", *time_budget_ms)
         .number("memory_usage_mb", *memory_usage_mb)
         .array("warnings", warnings, write_warning);
-    serde_json::to_writer(object.member("analysis"), analysis.as_ref())
-        .expect("an analysis holds plain values and a vector takes all bytes");
+    object.value("analysis", analysis);
 }
 
 fn write_prepared(object: &mut JsonObject<'_>, prepared: &Prepared) {
@@ -152,6 +151,7 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
         performance,
         live,
         verification,
+        swarm_consensus,
     } = update;
     let Performance { iteration_time_ms, memory_usage_mb, flops } = performance;
     object
@@ -170,6 +170,9 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
     });
     if let Some(live) = live {
         write_live(object, live);
+    }
+    if let Some(consensus) = swarm_consensus {
+        object.value("swarm_consensus", consensus);
     }
     if let Some(LastCheck { verified, score, checked_version, checked_iteration }) = verification {
         object
@@ -267,6 +270,8 @@ fn write_signal(object: &mut JsonObject<'_>, signal: &ConvergenceSignal) {
         consecutive_iterations,
         residual_norm,
         iterations_below_threshold,
+        swarm_agreement,
+        swarm_consensus,
         converged,
         settled_version,
         skipped,
@@ -276,11 +281,17 @@ fn write_signal(object: &mut JsonObject<'_>, signal: &ConvergenceSignal) {
             object
                 .number("residual_threshold", *residual_threshold)
                 .integer("consecutive_iterations", *consecutive_iterations);
+            if let Some(required) = swarm_agreement {
+                object.number("swarm_agreement", *required);
+            }
         })
         .object("current_state", |object| {
             object
                 .number("residual_norm", *residual_norm)
                 .integer("iterations_below_threshold", *iterations_below_threshold);
+            if let Some(reached) = swarm_consensus {
+                object.number("swarm_consensus", *reached);
+            }
         })
         .flag("converged", *converged);
     if let Some(version) = settled_version {
@@ -310,8 +321,7 @@ pub fn write_accuracy(object: &mut JsonObject<'_>, accuracy: &Accuracy) {
         object.text("certainty", certainty);
     }
     if !undetermined.is_empty() {
-        serde_json::to_writer(object.member("undetermined"), undetermined)
-            .expect("what is undetermined holds plain values and a vector takes all bytes");
+        object.value("undetermined", undetermined);
     }
     if *undetermined_more > 0 {
         object.integer("undetermined_more", *undetermined_more as u64);

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::Tenant;
 use crate::policy::residuals::{Course, ResidualHistory, Trend};
+use crate::protocol::certification::{Contradiction, ValidatorStatus};
 use crate::protocol::frame::EndReason;
 use crate::protocol::timestamp::Timestamp;
 use crate::solver::options::{MethodName, PreconditionerName};
@@ -238,10 +239,18 @@ pub struct StoreStatus {
 }
 
 /// `GET /api/v1/swarm`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
 pub struct SwarmStatus {
     /// The server that was asked first; none where no others can share its store.
     pub nodes: Vec<SwarmNode>,
+    /// Where the server was given a list of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub validators: Vec<ValidatorStatus>,
+    /// Validators that this server has caught since it started, each with its first case.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub contradictions: Vec<Contradiction>,
     /// For callers who may read the figures of the node, where others can share its store.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -4,12 +4,17 @@
 pub mod schema;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ProbeId, SessionId, SystemVersion};
 use crate::policy::verification::{
     CONFIDENCE, Claim, Faults as RowFaults, PROBES, PROBES_MAX, Verdict,
+};
+use crate::protocol::certificate::NONCE_MAX;
+use crate::protocol::certification::{
+    CertificateRequest, Certification, DEADLINE, DEADLINE_MAX, Wanted,
 };
 use crate::protocol::json::{Fault, Faults, JsonObject, JsonReader, Malformed, write_f64};
 use crate::protocol::matrix::unknown_member;
@@ -22,13 +27,24 @@ use crate::protocol::warning::write_warning;
 /// Most rows that one request may name.
 pub const ROWS_MAX: usize = 10_000;
 
-const MEMBERS: [&str; 4] = ["session_id", "probe_count", "rows", "exhaustive"];
+const MEMBERS: [&str; 8] = [
+    "session_id",
+    "probe_count",
+    "rows",
+    "exhaustive",
+    "certificate",
+    "nonce",
+    "wait_ms",
+    "include_solution",
+];
 
 /// A request whose members have the right types.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifyRequest {
     pub session: SessionId,
     pub looks_at: LooksAt,
+    /// What is wanted of the validators beside.
+    pub certificate: Option<CertificateRequest>,
     pub warnings: Vec<Warning>,
 }
 
@@ -48,6 +64,10 @@ struct Members {
     probes: Option<u64>,
     rows: Option<Vec<u32>>,
     exhaustive: bool,
+    certificate: bool,
+    nonce: Option<String>,
+    wait_ms: Option<u64>,
+    include_solution: Option<bool>,
     warnings: Vec<Warning>,
     seen: Vec<&'static str>,
 }
@@ -69,6 +89,7 @@ impl VerifyRequest {
             reader.faults.push(absent("", "session_id", expected));
         }
         members.check_choice(&mut reader.faults);
+        let certificate = members.certificate_request();
         let Members { session: Some(session), probes, rows, exhaustive, warnings, .. } = members
         else {
             return Err(Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults));
@@ -84,7 +105,7 @@ impl VerifyRequest {
             }
             (None, false) => LooksAt::Probes(probes.map_or(PROBES, |probes| probes as usize)),
         };
-        Ok(Self { session, looks_at, warnings })
+        Ok(Self { session, looks_at, certificate, warnings })
     }
 }
 
@@ -95,7 +116,11 @@ impl Members {
                 self.seen.push("session_id");
                 self.session = read_session(reader)?;
             }
-            "probe_count" | "rows" | "exhaustive" if reader.null()? => {}
+            _ if MEMBERS.contains(&name) && reader.null()? => {}
+            "certificate" => self.certificate = reader.boolean()?.unwrap_or_default(),
+            "nonce" => self.nonce = read_nonce(reader)?,
+            "wait_ms" => self.wait_ms = reader.integer(1..=DEADLINE_MAX.as_millis() as u64)?,
+            "include_solution" => self.include_solution = reader.boolean()?,
             "probe_count" => {
                 self.seen.push("probe_count");
                 self.probes = reader.integer(1..=PROBES_MAX as u64)?;
@@ -113,6 +138,24 @@ impl Members {
         Ok(())
     }
 
+    fn certificate_request(&mut self) -> Option<CertificateRequest> {
+        let given = [
+            ("/nonce", self.nonce.is_some()),
+            ("/wait_ms", self.wait_ms.is_some()),
+            ("/include_solution", self.include_solution.is_some()),
+        ];
+        for (pointer, _) in given.into_iter().filter(|(_, is_given)| *is_given && !self.certificate)
+        {
+            let detail = "ignored without `\"certificate\": true`".to_owned();
+            self.warnings.push(Warning { pointer: pointer.to_owned(), detail });
+        }
+        self.certificate.then(|| CertificateRequest {
+            wanted: Wanted::Fresh(self.nonce.take().unwrap_or_default()),
+            include_solution: self.include_solution.unwrap_or_default(),
+            patience: self.wait_ms.map_or(DEADLINE, Duration::from_millis),
+        })
+    }
+
     /// One way to choose rows at a time.
     fn check_choice(&self, faults: &mut Faults) {
         let chosen: Vec<&str> =
@@ -125,6 +168,17 @@ impl Members {
         let (pointer, found) = (format!("/{}", chosen[chosen.len() - 1]), "both".to_owned());
         faults.push(Fault { pointer, expected: expected.to_owned(), found });
     }
+}
+
+fn read_nonce(reader: &mut JsonReader<'_>) -> Result<Option<String>, Malformed> {
+    let Some(nonce) = reader.string("a text that you have not used before")? else {
+        return Ok(None);
+    };
+    let length = nonce.chars().count();
+    if length > NONCE_MAX {
+        reader.fault(format!("at most {NONCE_MAX} characters"), length.to_string());
+    }
+    Ok(Some(nonce.into()))
 }
 
 fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, Malformed> {
@@ -170,12 +224,13 @@ pub struct VerifyAnswer {
     pub session: SessionId,
     pub timestamp: Timestamp,
     pub result: VerificationResult,
+    pub certification: Option<Certification>,
     pub warnings: Vec<Warning>,
 }
 
 /// The answer, `application/json`.
 pub fn to_json(answer: &VerifyAnswer) -> Vec<u8> {
-    let VerifyAnswer { session, timestamp, result, warnings } = answer;
+    let VerifyAnswer { session, timestamp, result, certification, warnings } = answer;
     let mut out = Vec::with_capacity(1_024 + 24 * result.verdict.components.len());
     let mut document = JsonObject::open(&mut out);
     document
@@ -184,6 +239,17 @@ pub fn to_json(answer: &VerifyAnswer) -> Vec<u8> {
         .plain_text("timestamp", &timestamp.rfc3339())
         .integer("system_version", result.checked_version.0);
     write_result(&mut document, result);
+    if let Some(Certification { certified, signed, quorum, witnesses, certificate }) = certification
+    {
+        document
+            .flag("certified", *certified)
+            .value("signed", signed)
+            .value("quorum", quorum)
+            .value("witnesses", witnesses);
+        if let Some(certificate) = certificate {
+            document.value("certificate", certificate);
+        }
+    }
     document.array("warnings", warnings, write_warning);
     document.close();
     out

@@ -23,6 +23,8 @@ pub struct NodeConfig {
     pub ended_sessions_max: usize,
     /// Bytes that all sessions together may hold.
     pub memory_bytes_max: u64,
+    /// Bytes that a validator may hold beside that, in copies of systems.
+    pub copies_bytes_max: u64,
     /// Work between two looks at the mailbox: this long or one iteration, whichever is more.
     pub quantum: Duration,
     /// Silence after which a stream gets a heartbeat (plan 1.4).
@@ -60,6 +62,7 @@ impl NodeConfig {
             streams_max: 1_000,
             ended_sessions_max: 1_000,
             memory_bytes_max: 8 << 30,
+            copies_bytes_max: 2 << 30,
             quantum: Duration::from_micros(500),
             heartbeat_interval: Duration::from_secs(15),
             history_bytes_max: 128 << 10,

@@ -10,6 +10,7 @@ use tokio::task::JoinError;
 use crate::ids::{NodeId, SessionId};
 use crate::runtime::clock::Clock;
 use crate::runtime::entropy::Entropy;
+use crate::runtime::keys::Keys;
 use crate::runtime::links::Links;
 use crate::runtime::mistake::Mistake;
 use crate::runtime::moment::Moment;
@@ -45,6 +46,8 @@ pub struct Environment {
     pub work_cost: WorkCost,
     /// None where the node reaches no others.
     pub links: Option<Arc<dyn Links>>,
+    /// None where it knows no validators.
+    pub keys: Option<Arc<Keys>>,
     /// None outside simulated worlds.
     pub mishaps: Option<Arc<dyn Mishaps>>,
 }
@@ -118,6 +121,7 @@ pub mod tests {
             clock,
             work_cost: WorkCost::Measured,
             links: None,
+            keys: None,
             mishaps: None,
         }
     }

@@ -164,6 +164,20 @@ pub enum Event {
         peer: Option<SocketAddr>,
         fault: String,
     },
+    /// A copy has had every update up to this version, and is not the owner's system.
+    CopyDiffers {
+        session: SessionId,
+        version: SystemVersion,
+    },
+    /// A validator has signed what contradicts another vote of its own, or what others have found.
+    Contradicted {
+        session: SessionId,
+        validator: String,
+    },
+    /// This validator cannot write down what it would sign.
+    LedgerFailed {
+        fault: String,
+    },
 }
 
 impl Event {
@@ -173,6 +187,8 @@ impl Event {
             Self::SessionOpened { session, .. }
             | Self::ListenerJoined { session, .. }
             | Self::Relayed { session, .. }
+            | Self::CopyDiffers { session, .. }
+            | Self::Contradicted { session, .. }
             | Self::ListenerLeft { session, .. }
             | Self::QuantumStarted { session, .. }
             | Self::QuantumDone { session, .. }
@@ -196,6 +212,7 @@ impl Event {
             Self::SessionRefused { .. }
             | Self::DrainStarted { .. }
             | Self::LinkRefused { .. }
+            | Self::LedgerFailed { .. }
             | Self::PeerFound { .. }
             | Self::PeerLost { .. } => None,
         }
@@ -319,6 +336,13 @@ impl fmt::Display for Event {
             Self::LinkRefused { peer: None, fault } => {
                 write!(f, "link_refused a stranger: {fault}")
             }
+            Self::CopyDiffers { session, version } => {
+                write!(f, "copy_differs {session} at version {}", version.0)
+            }
+            Self::Contradicted { session, validator } => {
+                write!(f, "contradicted {session} {validator}")
+            }
+            Self::LedgerFailed { fault } => write!(f, "ledger_failed {fault}"),
             Self::PeerFound { peer } => write!(f, "peer_found {peer}"),
             Self::PeerLost { peer } => write!(f, "peer_lost {peer}"),
             Self::DrainStarted { sessions } => write!(f, "drain_started {sessions} sessions"),

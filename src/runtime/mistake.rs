@@ -51,10 +51,20 @@ pub enum Mistake {
     RelaysInCircles,
     /// The listeners of other nodes are told the end of a node that drains.
     PassesDrainingOn,
+    /// A witness confirms what it is shown, without a look at its copy.
+    SignsUnseen,
+    /// A vote counts once more when another witness passes it off as its own.
+    CountsSignerTwice,
+    /// A certificate is made of one signature less than a quorum.
+    AsksOneTooFew,
+    /// A witness signs without asking its ledger.
+    ForgetsWhatItSigned,
+    /// A witness adds up the additions to one value before it applies them.
+    MergesAdditions,
 }
 
 impl Mistake {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 27] = [
         Self::AcknowledgesTooEarly,
         Self::ForgetsWhatCounted,
         Self::ResumesOneTooLate,
@@ -77,5 +87,10 @@ impl Mistake {
         Self::RelaysOneTooLate,
         Self::RelaysInCircles,
         Self::PassesDrainingOn,
+        Self::SignsUnseen,
+        Self::CountsSignerTwice,
+        Self::AsksOneTooFew,
+        Self::ForgetsWhatItSigned,
+        Self::MergesAdditions,
     ];
 }

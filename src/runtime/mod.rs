@@ -8,6 +8,8 @@ pub mod entropy;
 pub mod environment;
 pub mod event;
 pub mod file_version;
+pub mod keys;
+pub mod ledger;
 pub mod links;
 pub mod mistake;
 pub mod moment;

@@ -20,10 +20,11 @@ use crate::session::effect::{Alarm, Answered, Effect, Input, Newcomer, Observed,
 use crate::session::inline_runs::InlineRuns;
 use crate::session::log::WAITING_EDITS_MAX;
 use crate::session::messages::{
-    ApplyCosts, AskEntries, AskMatrix, CostsUnavailable, DriftFound, ForgetKept, GetSessionStatus,
-    Keep, KeepDone, ListenerGone, Observe, Park, ProbeRows, QuantumDone, QuestionUnavailable,
-    ReadSolution, RunQuantum, RunSetUp, SessionEnded, SessionGrew, SessionRests, SessionSeed,
-    SetUpDone, SolutionUnavailable, StopSession, Subscribe, Verify,
+    ApplyCosts, AskCertificate, AskEntries, AskMatrix, CostsUnavailable, DriftFound, ForgetKept,
+    FromCoordinator, GetSessionStatus, Keep, KeepDone, ListenerGone, Observe, Park, ProbeRows,
+    QuantumDone, QuestionUnavailable, ReadSolution, RunQuantum, RunSetUp, SessionEnded,
+    SessionGrew, SessionRests, SessionSeed, SetUpDone, SolutionUnavailable, StopSession, Subscribe,
+    ToCoordinator, Verify,
 };
 use crate::session::mistakes::Mistakes;
 use crate::session::question::{Answer, EntriesState, MatrixState, ProbedState, Question};
@@ -45,6 +46,8 @@ pub struct SessionLinks {
     pub observe: Recipient<Observe>,
     /// None where nothing is kept.
     pub store: Option<StoreLink>,
+    /// None where nobody certifies the session.
+    pub coordinator: Option<Recipient<ToCoordinator>>,
     /// As in its [`SessionHandle`](crate::session::messages::SessionHandle).
     pub has_left: Arc<AtomicBool>,
 }
@@ -89,6 +92,11 @@ impl Session {
             config,
             durability: links.store.as_ref().map(|store| store.durability),
             at_work: links.store.as_ref().map_or_else(AtWork::default, |it| it.at_work.clone()),
+            validators: links
+                .coordinator
+                .as_ref()
+                .and(environment.keys.as_ref())
+                .map(|keys| keys.validators.all().len()),
             draws: environment.entropy.stream(&format!("checks of {id}")),
         };
         Self {
@@ -195,6 +203,13 @@ impl Session {
                     reply_to,
                 });
             }
+            Effect::Certify(news) => match (&self.links.coordinator, news) {
+                (Some(coordinator), news) => coordinator.do_send(news),
+                (None, ToCoordinator::Asked(asked)) => {
+                    drop(asked.answer.send(Err(QuestionUnavailable::NotCertified)))
+                }
+                (None, _) => {}
+            },
             Effect::Grew(memory_bytes) => {
                 self.links.grew.do_send(SessionGrew { session, memory_bytes });
             }
@@ -359,5 +374,7 @@ inputs! {
     DriftFound: found => Input::DriftFound(found.0);
     Subscribe: subscribe => Input::Subscribe(subscribe);
     ListenerGone: gone => Input::ListenerGone(gone.subscription, gone.cause);
+    AskCertificate: asked => Input::Certificate(asked);
+    FromCoordinator: news => Input::Coordinator(news);
     Park: _ => Input::Park;
 }

@@ -13,8 +13,9 @@ use crate::protocol::frame::{EndReason, FrameBody, Gap};
 use crate::runtime::event::{Event, ListenerLeft};
 use crate::runtime::storage::StorageFault;
 use crate::session::messages::{
-    Challenge, CostVerdicts, CostsUnavailable, Kept, QuestionUnavailable, Reading, SessionEnded,
-    SolutionUnavailable, Subscribe, Verification,
+    AskCertificate, Challenge, CostVerdicts, CostsUnavailable, FromCoordinator, Kept,
+    QuestionUnavailable, Reading, SessionEnded, SolutionUnavailable, Subscribe, ToCoordinator,
+    Verification,
 };
 use crate::session::question::{Answer, Question};
 use crate::session::solve::{
@@ -59,6 +60,8 @@ pub enum Input {
     /// What a check came to that the session had asked for; none where there was no answer.
     Checked(Option<Verification>),
     DriftFound(Drift),
+    Certificate(AskCertificate),
+    Coordinator(FromCoordinator),
     Subscribe(Subscribe),
     /// A listener that came late is there.
     Joined(Newcomer),
@@ -112,6 +115,8 @@ pub enum Effect {
     },
     /// Has states looked at for drift.
     Observe(Observed),
+    /// Tells its coordinator.
+    Certify(ToCoordinator),
     /// Tells the directory how much memory it holds.
     Grew(u64),
     /// Tells the directory whether it may be parked.

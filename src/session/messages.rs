@@ -16,6 +16,7 @@ use crate::policy::correcting::Drift;
 use crate::policy::durability::Persistence;
 use crate::policy::idempotence::AcceptedUpdates;
 use crate::policy::residuals::{Observation, ResidualHistory};
+use crate::protocol::certification::{CertificateRequest, Certification, SwarmConsensus};
 use crate::protocol::frame::EndReason;
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
 use crate::protocol::status::SessionStatus;
@@ -30,7 +31,9 @@ use crate::session::solve::{CostVerdict, FinishedSetUp, Quantum, SourcedDelta, W
 use crate::session::solve::{QuantumReport, Solve};
 use crate::solver::accuracy::Accuracy;
 use crate::solver::engine::Engine;
+use crate::solver::live::CostDelta;
 use crate::solver::live::SetUpJob;
+use crate::solver::replica::Replica;
 use crate::stream::frame_channel::FrameSender;
 
 // ---- opening and finding sessions -------------------------------------------------------------
@@ -74,6 +77,7 @@ pub struct SessionHandle {
     pub entries: Recipient<AskEntries>,
     pub probes: Recipient<ProbeRows>,
     pub matrix: Recipient<AskMatrix>,
+    pub certificate: Recipient<AskCertificate>,
     pub residuals: Recipient<GetResiduals>,
     pub forget_residuals: Recipient<ForgetResiduals>,
     /// n.
@@ -260,6 +264,12 @@ pub enum QuestionUnavailable {
     TooManyWaiting { waiting: usize },
     #[error("the session is in a long set-up")]
     InSetUp,
+    #[error(
+        "the session was not opened with `swarm_enabled`, or its server has no list of validators"
+    )]
+    NotCertified,
+    #[error("the version that was asked for was not solved and put to the validators in time")]
+    NotCertifiedYet,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -383,6 +393,42 @@ pub struct KeepDone {
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct ForgetKept(pub SessionId);
+
+// ---- certificates -----------------------------------------------------------------------------
+
+/// Node → Session → ConsensusCoordinator, behind all updates that were acknowledged before.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct AskCertificate {
+    pub request: CertificateRequest,
+    pub answer: oneshot::Sender<Result<Certification, QuestionUnavailable>>,
+}
+
+/// Session → ConsensusCoordinator.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub enum ToCoordinator {
+    /// The system that it begins with.
+    Opened(SystemVersion, Replica),
+    /// Each has made one version.
+    Accepted(Vec<CostDelta>),
+    /// An `x` that solves the present version.
+    Settled(Arc<Vec<f64>>),
+    Asked(AskCertificate),
+    /// With what those are told who still want something.
+    Ended(CostsUnavailable),
+}
+
+/// ConsensusCoordinator → Session.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub enum FromCoordinator {
+    /// Answered by [`ToCoordinator::Settled`] as soon as the system is solved.
+    WantsState,
+    /// The same, but not before the solve has worked again.
+    WantsNextState,
+    Decided(SwarmConsensus),
+}
 
 // ---- drift ------------------------------------------------------------------------------------
 

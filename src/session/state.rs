@@ -4,6 +4,7 @@
 //! The life of a session is [`Life`]: its solve is here, or with a worker, or it has ended. The life of a change is told
 //! in `log`.
 
+mod certifying;
 mod changes;
 mod checks;
 mod corrections;
@@ -44,6 +45,7 @@ use crate::session::solve::{
     Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedDelta, Stage, WorkerFailure,
 };
 use crate::solver::outcome::Outcome;
+use certifying::Certifying;
 use checks::Checks;
 use corrections::Corrections;
 use life::{AwayFor, Life};
@@ -86,6 +88,7 @@ pub struct State {
     log: Log,
     questions: PendingQuestions,
     checks: Checks,
+    certifying: Option<Certifying>,
     corrections: Corrections,
     parking: Parking,
     readers: Vec<Reader>,
@@ -149,13 +152,16 @@ pub struct Circumstances<'a> {
     /// How much is kept of a live session; none where nothing is.
     pub durability: Option<Durability>,
     pub at_work: AtWork,
+    /// How many certify it; none where it has no coordinator.
+    pub validators: Option<usize>,
     /// Draws for its checks.
     pub draws: ChaCha8Rng,
 }
 
 impl State {
     pub fn new(seed: SessionSeed, circumstances: Circumstances<'_>) -> Self {
-        let Circumstances { now, wall, config, durability, at_work, draws } = circumstances;
+        let Circumstances { now, wall, config, durability, at_work, validators, draws } =
+            circumstances;
         let SessionSeed {
             session,
             tenant,
@@ -220,6 +226,7 @@ impl State {
             log,
             questions: PendingQuestions::default(),
             checks: Checks::of(&stream, draws),
+            certifying: validators.map(Certifying::by),
             corrections: Corrections::default(),
             parking: Parking::new(now, config),
             readers: vec![],
@@ -254,6 +261,8 @@ impl State {
             Input::Joined(newcomer) => self.take_newcomer(newcomer),
             Input::ListenerGone(subscription, cause) => self.part(subscription, cause),
             Input::Stop { reason, stopper } => self.stop(reason, stopper),
+            Input::Certificate(asked) => self.ask_coordinator(asked),
+            Input::Coordinator(news) => self.hear_coordinator(news),
             Input::Park => self.park(),
             Input::Elapsed(Alarm::Limit) => self.end_soon(self.duration_limit().1),
             Input::Elapsed(Alarm::Heartbeat) => self.beat(),
@@ -266,15 +275,17 @@ impl State {
 
     fn start(&mut self) {
         let Some(opening) = self.opening.take() else { return };
-        let Opening { warnings, listener, checkpoint, restored } = *opening;
+        let Opening { mut warnings, listener, checkpoint, restored } = *opening;
         self.record(Event::SessionOpened {
             session: self.id,
             unknowns: self.summary.unknowns,
             nonzeros: self.summary.nonzeros,
             method: self.summary.method,
         });
+        warnings.extend(self.lack_of_validators());
         self.announce_opening(warnings);
         if let Some(checkpoint) = checkpoint {
+            self.begin_certifying(&checkpoint);
             self.keep_session(*checkpoint);
         }
         if let Some(restored) = restored {
@@ -333,6 +344,7 @@ impl State {
         if let Some(job) = solve.take_job() {
             self.send_set_up(job);
         }
+        self.pass_on(&report.updates);
         self.keep(&mut report);
         self.hold(solve.memory_bytes() + self.bytes_beside());
         self.summary.follow(&solve);
@@ -378,7 +390,8 @@ impl State {
         let questions = self.questions.take(self.log.batches_sent_out());
         let correction = self.corrections.take(&solve, self.uptime());
         let lane = solve.lane().max(solve.lane_of(&questions));
-        let (set_up, recording) = (self.set_up.take_back(), self.log.recording());
+        let (set_up, mut recording) = (self.set_up.take_back(), self.log.recording());
+        recording.updates |= self.certifying.is_some();
         let has_more = !questions.is_empty()
             || set_up.is_some()
             || correction.is_some()
@@ -420,6 +433,7 @@ impl State {
     /// Answers who waits, and asks for the next quantum if there is anything to do.
     fn go_on(&mut self) {
         self.answer_readers();
+        self.go_on_certifying();
         let Life::Home(solve) = &self.life else { return };
         let is_asked = !self.log.is_empty() || !self.questions.is_empty();
         let is_due = self.set_up.is_back() || self.corrections.is_due() || self.log.is_due();
@@ -448,7 +462,7 @@ impl State {
 
     /// Held for the session beside its solve.
     fn bytes_beside(&self) -> u64 {
-        self.set_up.bytes() + self.log.bytes()
+        self.set_up.bytes() + self.log.bytes() + self.coordinator_bytes()
     }
 
     /// Tells the directory what is held from now on, before it is taken and after it was given back. What

@@ -349,6 +349,7 @@ impl World {
             recorder: Recorder::new(node, clock.clone(), Arc::new(self.trace.clone())),
             clock,
             work_cost: WorkCost::Charged { picoseconds_per_nonzero },
+            keys: None,
             mishaps: Some(Arc::clone(mishaps) as Arc<dyn Mishaps>),
         }
     }

@@ -303,6 +303,7 @@ mod tests {
             performance: Performance::default(),
             live: None,
             verification: None,
+            swarm_consensus: None,
         }));
         frame(sequence, body)
     }
@@ -377,6 +378,8 @@ mod tests {
             let accepted = CostsAccepted { updates: round % 7, ..CostsAccepted::default() };
             updates += accepted.updates;
             let signal = ConvergenceSignal {
+                swarm_agreement: None,
+                swarm_consensus: None,
                 residual_threshold: 1.0,
                 consecutive_iterations: 1,
                 residual_norm: 0.5,

@@ -16,12 +16,15 @@ use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::{Caller, Right};
 use crate::policy::admission::Room;
 use crate::policy::residuals::ResidualHistory;
+use crate::protocol::certificate::Signed;
+use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::frame::Frame;
 use crate::protocol::status::SessionStatus;
 use crate::protocol::warning::Warning;
 use crate::session::messages::{Challenge, CostVerdicts, Reading, Verification};
 use crate::session::question::{EntriesQuestion, EntriesState, SessionPicture};
 use crate::session::solve::SourcedDelta;
+use crate::swarm::duty::{Duty, Testimony};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::pieces::{BrokenMessage, PIECE_BYTES_MAX};
 
@@ -79,6 +82,9 @@ pub enum Task {
     /// At most so many of your sessions.
     List(usize),
     TellRoom,
+    /// Prove that you are a validator, if you are one.
+    Introduce,
+    Witness(SessionId, Duty),
 }
 
 /// What a listener wants of a session.
@@ -99,6 +105,7 @@ pub enum Question {
     Costs(Vec<SourcedDelta>),
     Entries(EntriesQuestion),
     Verify(Challenge),
+    Certificate(CertificateRequest),
     Picture,
     Delete,
 }
@@ -120,6 +127,9 @@ pub enum Answer {
     Frames(#[serde(with = "frames")] Vec<Arc<Frame>>),
     Sessions(Vec<SessionStatus>),
     Room(Room),
+    Certification(Box<Certification>),
+    Introduction(Option<Signed>),
+    Testimony(Testimony),
 }
 
 /// Which of the two connections to a node a call takes, so that short ones never wait behind a solution.
@@ -140,14 +150,15 @@ impl Task {
             | Self::Find(_)
             | Self::List(_)
             | Self::TellRoom => 1,
+            Self::Introduce | Self::Witness(..) => 2,
         }
     }
 
     pub fn traffic(&self) -> Traffic {
         let is_short = match self {
             Self::Answer(_, question) => question.is_short(),
-            Self::Adopt(_) | Self::Find(_) | Self::TellRoom => true,
-            Self::Follow(_) | Self::Open { .. } | Self::List(_) => false,
+            Self::Adopt(_) | Self::Find(_) | Self::TellRoom | Self::Introduce => true,
+            Self::Follow(_) | Self::Open { .. } | Self::List(_) | Self::Witness(..) => false,
         };
         if is_short { Traffic::Short } else { Traffic::Long }
     }
@@ -164,6 +175,7 @@ impl Question {
             | Self::Read { .. }
             | Self::Entries(_)
             | Self::Verify(_)
+            | Self::Certificate(_)
             | Self::Picture => Right::Read,
         }
     }
@@ -178,12 +190,14 @@ impl Question {
             | Self::Verify(_)
             | Self::Picture
             | Self::Delete => 1,
+            Self::Certificate(_) => 2,
         }
     }
 
     fn is_short(&self) -> bool {
         match self {
             Self::Status | Self::Delete => true,
+            Self::Certificate(request) => !request.include_solution,
             Self::Costs(updates) => {
                 updates.iter().map(|it| 1 + it.delta.len()).sum::<usize>() <= SHORT_ITEMS_MAX
             }

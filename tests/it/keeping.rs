@@ -38,8 +38,14 @@ async fn a_session_outlives_the_failure_of_its_store_and_is_kept_again_as_a_whol
     let folder = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(folder.path());
     let config = NodeConfig { durability: Durability::Sync, ..NodeConfig::for_cores(2) };
-    let node =
-        Node::launch_with(&config, NodeId::default(), Some(Box::new(storage.clone())), None, None);
+    let node = Node::launch_with(
+        &config,
+        NodeId::default(),
+        Some(Box::new(storage.clone())),
+        None,
+        None,
+        None,
+    );
 
     let system = gallery::diagonally_dominant(100, 500, 2).unwrap();
     let mut rhs = system.rhs().to_vec();

@@ -53,7 +53,7 @@ fn config() -> NodeConfig {
 }
 
 fn node(config: &NodeConfig, storage: &SharedStorage) -> Node {
-    Node::launch_with(config, NodeId::default(), Some(Box::new(storage.clone())), None, None)
+    Node::launch_with(config, NodeId::default(), Some(Box::new(storage.clone())), None, None, None)
 }
 
 /// A node that holds two sessions, and where it keeps others.

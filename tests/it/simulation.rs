@@ -795,6 +795,13 @@ fn found_by(mistake: Mistake) -> (Invariant, &'static str) {
         Mistake::RelaysOneTooLate => (Invariant::FramesAreNumbered, SWARM_DAY),
         Mistake::RelaysInCircles => (Invariant::RequestsTakeOneHop, SWARM_DAY),
         Mistake::PassesDrainingOn => (Invariant::StreamsGoOn, SWARM_DAY),
+        Mistake::SignsUnseen | Mistake::ForgetsWhatItSigned => {
+            (Invariant::LiarsCertifyNothing, SWARM_DAY)
+        }
+        Mistake::CountsSignerTwice | Mistake::AsksOneTooFew => {
+            (Invariant::QuorumsAreWhole, SWARM_DAY)
+        }
+        Mistake::MergesAdditions => (Invariant::ReplicasAreEqual, SWARM_DAY),
     }
 }
 

@@ -1,10 +1,12 @@
 """Servers that are named."""
 
+import gc
 import http.server
 import shutil
 import ssl
 import subprocess
 import threading
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -10,11 +10,13 @@ use crate::http::sessions::{LINK_VALID_S, LINK_VALID_S_MAX};
 use crate::http::solution::INDICES_MAX;
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::access::Right;
+use crate::protocol::certificate::Certificate;
 use crate::protocol::frame::EndReason;
 use crate::protocol::picture::PictureDocument;
 use crate::protocol::problem::ProblemKind::{
-    Busy, ForeignOrigin, InvalidQuery, NotAcceptable, ServerMemory, SessionEnded, SolutionNotReady,
-    StoreUnavailable, TooManySessions, TooManyStreams, UnknownIndex, UnknownSession,
+    Busy, ForeignOrigin, InvalidQuery, NoQuorum, NotAcceptable, NotCertified, ServerMemory,
+    SessionEnded, SolutionNotReady, StoreUnavailable, TooManySessions, TooManyStreams,
+    UnknownIndex, UnknownSession,
 };
 use crate::protocol::schema::{Components, object, said};
 use crate::protocol::status::{
@@ -36,7 +38,7 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
     };
     vec![
         listen(components),
-        solution(components),
+        solution(components), certificate(components),
         read("/api/v1/sessions/{id}", "getSession")
             .says("What a session does", "Its state, method and last residual.")
             .answers(200, "The session", [("application/json", status.clone(), None)]),
@@ -122,6 +124,21 @@ fn listen(components: &mut Components) -> Operation {
         .problems(&[InvalidQuery, UnknownSession, NotAcceptable])
         .problems(&[TooManyStreams, TooManySessions, ServerMemory, SolutionNotReady]);
     streams(listen, components)
+}
+
+fn certificate(components: &mut Components) -> Operation {
+    let flag = || json!({ "type": "string", "enum": ["1", "true", "0", "false"] });
+    let version = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
+    let patience = format!("How long to wait at most; {} by default.", WAIT_DEFAULT.as_millis());
+    Operation::new("get", "/api/v1/sessions/{id}/certificate", "getCertificate", SESSIONS).needs(Right::Read)
+.says("The latest certificate", "A statement about a solved state that a quorum of validators has signed. The first one is waited for.")
+.parameter("query", "settled", "Wait for one of the version that is current now.", flag())
+.parameter("query", "at_least", "Wait for one of this version or a later one.", version)
+.parameter("query", "wait_ms", &patience, wait())
+.parameter("query", "include_solution", "Whether it comes with its `x`.", flag())
+.answers(200, "The certificate", [("application/json", components.add::<Certificate>(), None)])
+.problems(&[InvalidQuery, UnknownSession, NotAcceptable, NotCertified, SessionEnded])
+.problems(&[NoQuorum, SolutionNotReady, Busy, TooManySessions, ServerMemory])
 }
 
 fn solution(components: &mut Components) -> Operation {

@@ -66,10 +66,11 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
             .needs(Right::Read)
             .says(
                 "Check a state",
-                "Rows of a session's state are looked at afresh: `bᵢ − aᵢ·x` from what is stored.",
+                "Rows of a session's state are looked at afresh: `bᵢ − aᵢ·x` from what is stored. \
+                 With `certificate`, the validators check the state, too.",
             )
             .takes([("application/json", reference("VerifyRequest"), None)])
-            .answers(200, "The result", [("application/json", reference("VerifyAnswer"), None)])
+            .answers(200, "The result", [("application/json", reference("VerifyAnswer"), None)]).problems(&[ProblemKind::NotCertified, ProblemKind::SolutionNotReady])
             .problems(&OF_BODIES)
             .problems(&OF_QUESTIONS),
     ]

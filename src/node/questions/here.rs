@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actix::MailboxError;
 use futures_util::future::join_all;
+use tokio::sync::oneshot;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::Node;
@@ -14,7 +15,7 @@ use crate::protocol::status::SessionStatus;
 use crate::runtime::mistake::Mistake;
 use crate::runtime::storage::StorageFault;
 use crate::session::messages::{
-    ApplyCosts, AskEntries, AskMatrix, CostsUnavailable, ForgetKept, GetResiduals,
+    ApplyCosts, AskCertificate, AskEntries, AskMatrix, CostsUnavailable, ForgetKept, GetResiduals,
     GetSessionStatus, OpenRefused, QuestionUnavailable, ReadSolution, Reading, SessionHandle,
     SolutionUnavailable, Verify,
 };
@@ -56,6 +57,14 @@ impl Node {
                     self.parts.verifier.send(Verify { probes, unknowns, asked: asked.clone() })
                 };
                 Answer::Verification(Box::new(self.ask_here(session, ask).await?))
+            }
+            Question::Certificate(request) => {
+                let ask = |handle: &SessionHandle| {
+                    let (answer, answered) = oneshot::channel();
+                    handle.certificate.do_send(AskCertificate { request: request.clone(), answer });
+                    async { answered.await.map_err(|_| MailboxError::Closed) }
+                };
+                Answer::Certification(Box::new(self.ask_here(session, ask).await?))
             }
             Question::Picture => {
                 Answer::Picture(Box::new(Box::pin(self.picture_here(session)).await?))

@@ -27,15 +27,20 @@ use crate::swarm::node_error::NodeError;
 const STRANGERS_WAIT: Duration = Duration::from_millis(10);
 
 impl Relay {
+    /// Has the leases read again, for a node that is not among them.
+    pub(super) async fn look_for_newcomers(&self) {
+        let since = self.clock().now();
+        self.clock().sleep(STRANGERS_WAIT).await;
+        self.clock()
+            .within(self.endpoint.lease, self.store.address.send(RefreshPeers { since }))
+            .await;
+    }
+
     /// The node whose lease shows this key.
     async fn holder_of(&self, key: PublicKey) -> Option<Contact> {
         let find = || self.store.health.find_peer(|peer| peer.key == Some(key));
         if find().is_none() {
-            let since = self.clock().now();
-            self.clock().sleep(STRANGERS_WAIT).await;
-            self.clock()
-                .within(self.endpoint.lease, self.store.address.send(RefreshPeers { since }))
-                .await;
+            self.look_for_newcomers().await;
         }
         find()
     }
@@ -110,6 +115,12 @@ impl Node {
                 }
             }
             Task::List(limit) => self.list_here(limit).await.map(Answer::Sessions),
+            Task::Introduce => Ok(Answer::Introduction(relay.introduce())),
+            Task::Witness(session, duty) => relay
+                .summon(session, duty)
+                .await
+                .map(Answer::Testimony)
+                .ok_or(NodeError::NotRelayed),
             Task::TellRoom => Ok(Answer::Room(self.parts.directory.send(GetRoom).await?)),
         }
     }

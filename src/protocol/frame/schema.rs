@@ -12,9 +12,9 @@ use crate::protocol::schema::{Components, words, written};
 /// Adds the closed set of frames as `Frame`, and each of them by its name. Answers with their types.
 pub fn add_frames(components: &mut Components) -> Vec<String> {
     components.add::<Frame>();
-    let criteria = ["residual_threshold", "consecutive_iterations"];
+    let criteria = ["residual_threshold", "consecutive_iterations", "swarm_agreement"];
     components.gather("ConvergenceSignal", "criteria", &criteria);
-    let state = ["residual_norm", "iterations_below_threshold"];
+    let state = ["residual_norm", "iterations_below_threshold", "swarm_consensus"];
     components.gather("ConvergenceSignal", "current_state", &state);
     components.gather("CorrectionMade", "cause", &["kind", "severity"]);
     let effect = [

@@ -110,6 +110,13 @@ impl<'a> JsonObject<'a> {
         self
     }
 
+    /// Writes a value as serde does.
+    pub fn value(&mut self, name: &str, value: &impl serde::Serialize) -> &mut Self {
+        serde_json::to_writer(self.member(name), value)
+            .expect("its members have names, and a Vec takes all bytes");
+        self
+    }
+
     /// Writes an object through `write`.
     pub fn object(&mut self, name: &str, write: impl FnOnce(&mut JsonObject<'_>)) -> &mut Self {
         let mut inner = JsonObject::open(self.member(name));

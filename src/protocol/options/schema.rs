@@ -71,7 +71,7 @@ pub fn options(components: &mut Components) -> Map<String, Value> {
             "How long a session that was opened by its listener waits for it to come back.",
         ),
         "live": flag(false, "Whether the session stays when it is solved, and takes changes."),
-        "swarm_enabled": flag(false, "The same as `live`."),
+        "swarm_enabled": flag(false, "As `live`, and validators certify the solved states."),
         "verification_enabled": flag(true, "Whether the session checks its states unasked."),
         "verification_interval": whole(1, json!(INTERVAL.get()), "Iterations between such checks, to begin with: fewer after a state that failed, more after one that passed."),
     });

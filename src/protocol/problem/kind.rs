@@ -49,6 +49,8 @@ pub enum ProblemKind {
     OutcomeUnknown,
     SessionElsewhere,
     OwnerUnreachable,
+    NotCertified,
+    NoQuorum,
     Internal,
     // Why a solve stopped; these stand in streams.
     IterationLimit,
@@ -64,7 +66,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 51] = [
+    pub const ALL: [Self; 53] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -105,6 +107,8 @@ impl ProblemKind {
         Self::OutcomeUnknown,
         Self::SessionElsewhere,
         Self::OwnerUnreachable,
+        Self::NotCertified,
+        Self::NoQuorum,
         Self::Internal,
         Self::IterationLimit,
         Self::Breakdown,
@@ -418,6 +422,18 @@ impl ProblemKind {
                 "The store does not answer",
                 "The session is in the store alone, which cannot be read at the moment, and goes on when it \
                  can. Or it was deleted, and the store cannot forget it yet. `Retry-After` tells when to ask again.",
+            ),
+            Self::NotCertified => (
+                "not-certified",
+                409,
+                "No validators certify this session",
+                "Open it with `swarm_enabled`, at servers that were started with `--validators`.",
+            ),
+            Self::NoQuorum => (
+                "no-quorum",
+                503,
+                "Too few validators have signed",
+                "A certificate takes more than two thirds of them. The session goes on, and asks them again.",
             ),
             Self::OutcomeUnknown => (
                 "outcome-unknown",

@@ -7,6 +7,8 @@ use utoipa::{PartialSchema, ToSchema};
 use super::{ROWS_MAX, VerificationResult};
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::verification::{PROBES, PROBES_MAX};
+use crate::protocol::certificate::NONCE_MAX;
+use crate::protocol::certification::{Certification, DEADLINE, DEADLINE_MAX};
 use crate::protocol::schema::{Components, object, said, words, written};
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
@@ -35,7 +37,8 @@ pub fn add_verification(components: &mut Components) {
         "required": ["type", "session_id", "timestamp", "system_version", "warnings"],
     });
     let result = components.add::<VerificationResult>();
-    components.insert("VerifyAnswer", json!({ "allOf": [result, whose] }));
+    let votes = json!({ "oneOf": [components.add::<Certification>(), { "type": "null" }] });
+    components.insert("VerifyAnswer", json!({ "allOf": [result, whose, votes] }));
 }
 
 fn members_of_request() -> Value {
@@ -55,6 +58,28 @@ fn members_of_request() -> Value {
             "maxItems": ROWS_MAX,
         },
         "exhaustive": { "type": ["boolean", "null"], "default": false },
+        "certificate": {
+            "type": ["boolean", "null"],
+            "default": false,
+            "description": "Also have the validators certify the next solved state.",
+        },
+        "nonce": {
+            "type": ["string", "null"],
+            "maxLength": NONCE_MAX,
+            "description": "They sign it with the rest, which shows that the certificate is new.",
+        },
+        "wait_ms": {
+            "type": ["integer", "null"],
+            "minimum": 1,
+            "maximum": DEADLINE_MAX.as_millis() as u64,
+            "default": DEADLINE.as_millis() as u64,
+            "description": "How long to wait for a solved state and for all witnesses.",
+        },
+        "include_solution": {
+            "type": ["boolean", "null"],
+            "default": false,
+            "description": "Whether the certificate comes with its `x`.",
+        },
     })
 }
 

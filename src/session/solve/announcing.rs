@@ -13,6 +13,11 @@ use crate::solver::engine::Selection;
 use crate::solver::outcome::{Preparation, Progress, Work};
 
 impl Solve {
+    /// Has the next quantum of a live session announce its state, also if that is as it was.
+    pub fn announce_again(&mut self) {
+        self.is_owed = true;
+    }
+
     pub(super) fn note_preparation(
         &mut self,
         preparation: Preparation,

@@ -109,6 +109,8 @@ impl State {
             bodies.push(FrameBody::ConvergenceSignal(ConvergenceSignal {
                 residual_threshold: self.summary.residual_threshold,
                 consecutive_iterations: CONSECUTIVE_STATES,
+                swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
+                swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
                 residual_norm,
                 iterations_below_threshold: self.progress.states_below_threshold,
                 converged: reason == EndReason::Converged
@@ -182,6 +184,7 @@ impl State {
         };
         self.life = Life::Ended { reason, solution, left };
         self.answer_last_readers(last_state);
+        self.end_certifying();
         if !is_away {
             self.memory_bytes = self.bytes_left_behind() + self.set_up.bytes();
         }

@@ -25,6 +25,8 @@ impl State {
             FrameBody::ConvergenceSignal(ConvergenceSignal {
                 residual_threshold: self.summary.residual_threshold,
                 consecutive_iterations: CONSECUTIVE_STATES,
+                swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
+                swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
                 residual_norm: state.residual_norm,
                 iterations_below_threshold: self.progress.states_below_threshold,
                 converged: true,
@@ -52,6 +54,8 @@ impl State {
         Some(FrameBody::ConvergenceSignal(ConvergenceSignal {
             residual_threshold,
             consecutive_iterations: CONSECUTIVE_STATES,
+            swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
+            swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
             residual_norm,
             // The state itself is one more.
             iterations_below_threshold: self.progress.states_below_threshold + 1,
@@ -132,7 +136,8 @@ impl State {
         }
         let verification = self.checks.last(is_settled);
         let update = self.summary.update(state, observed.rate, self.memory_usage_mb());
-        IterationUpdate { verification, ..update }
+        let swarm_consensus = self.certifying.as_mut().map(|it| it.tell());
+        IterationUpdate { verification, swarm_consensus, ..update }
     }
 
     /// Says that the session goes on, and ends it if nobody does who used to listen.

@@ -110,6 +110,7 @@ impl Summary {
             },
             live: state.live.map(live_update),
             verification: None,
+            swarm_consensus: None,
         }
     }
 }

@@ -65,6 +65,7 @@ impl Session {
             checkpoint,
         };
         let circumstances = Circumstances {
+            validators: None,
             now: Moment::default(),
             wall: Timestamp::default(),
             config: &NodeConfig::for_cores(1),

@@ -63,7 +63,7 @@ impl TestServer {
         let thread = std::thread::spawn(move || {
             actix::System::new().block_on(async move {
                 let links = http.links.clone().map(|links| links as _);
-                let node = Node::launch_with(&node, NodeId(0), storage, links, None);
+                let node = Node::launch_with(&node, NodeId(0), storage, links, None, None);
                 node.restore().await.unwrap();
                 let running = serve_at(socket, &http, node.clone()).unwrap();
                 started.send(()).unwrap();

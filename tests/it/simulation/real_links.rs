@@ -100,7 +100,8 @@ fn real_node(redis: &Redis) -> (Node, Running) {
     let member = Member { address, is_encrypted: false, host, run: 1, key, lease };
     let storage = Box::new(RedisStorage::open(&redis.address(), HOUR, member).unwrap());
     let config = NodeConfig::for_cores(2);
-    let node = Node::launch_with(&config, NodeId(0), Some(storage), Some(links.clone()), None);
+    let node =
+        Node::launch_with(&config, NodeId(0), Some(storage), Some(links.clone()), None, None);
     let http = HttpConfig { links: Some(links), ..HttpConfig::new(address, 1) };
     (node.clone(), serve_at(socket, &http, node).unwrap())
 }

@@ -60,6 +60,7 @@ fn opened() -> FrameBody {
 
 pub fn update(entries: u32) -> FrameBody {
     FrameBody::IterationUpdate(Box::new(IterationUpdate {
+        swarm_consensus: None,
         iteration: 42,
         x_partial: XPartial {
             indices: (0..entries).map(|index| 613 * index).collect(),
@@ -175,6 +176,8 @@ fn bodies() -> Vec<FrameBody> {
             repaired_rows: 0,
         })),
         FrameBody::ConvergenceSignal(ConvergenceSignal {
+            swarm_agreement: None,
+            swarm_consensus: None,
             residual_threshold: 1e-8,
             consecutive_iterations: 10,
             residual_norm: 5.2e-9,

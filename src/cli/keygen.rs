@@ -1,0 +1,87 @@
+//! `weir keygen`, and the files of validators: their secret keys and their list.
+
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use rand::RngExt;
+
+use super::{Form, fail};
+use crate::ids::NodeId;
+use crate::protocol::keys::{Hex, SigningKey};
+use crate::protocol::validators::{Validator, Validators};
+use crate::runtime::entropy::Entropy;
+
+/// Make a key with which a validator or an agent signs
+///
+/// Writes the secret to a file that only you can read, and prints the public key. A file that is there already is left as
+/// it is, and its public key is printed. Keys for clients are made by `weir key`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  weir keygen berlin.key --add validators.json")]
+pub struct KeygenArguments {
+    /// Where the secret is kept
+    #[arg(value_name = "FILE")]
+    key: PathBuf,
+    /// Add it to this list of validators, named as its file is without the extension
+    #[arg(long, value_name = "LIST")]
+    add: Option<PathBuf>,
+}
+
+/// Exit code 2 where a file cannot be read or written.
+pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
+    let made = validator_of(key).and_then(|validator| {
+        if let Some(list) = add {
+            let mut all = if list.exists() { read_list(list)?.all().to_vec() } else { vec![] };
+            if !all.contains(&validator) {
+                all.push(validator.clone());
+                write_list(list, all)?;
+            }
+        }
+        say!("{}", Hex::from(validator.public_key));
+        Ok(())
+    });
+    made.map_or_else(|fault| fail(Form::Text, &fault), |()| ExitCode::SUCCESS)
+}
+
+/// The validator whose secret is in this file, which is made if it is missing.
+pub fn validator_of(path: &Path) -> Result<Validator, String> {
+    match File::options().write(true).create_new(true).mode(0o600).open(path) {
+        Ok(mut file) => {
+            let secret: [u8; 32] = Entropy::system(NodeId(0)).stream("signing key").random();
+            let text = format!("{}\n", Hex(secret));
+            file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(at(path))?;
+        }
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+        Err(error) => return Err(at(path)(error)),
+    }
+    let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+    Ok(Validator { name, public_key: read_key(path)?.public() })
+}
+
+pub fn read_key(path: &Path) -> Result<SigningKey, String> {
+    let secret = fs::read_to_string(path).map_err(at(path))?.trim().parse();
+    let Hex(secret) =
+        secret.map_err(|fault| at(path)(format!("{fault}; `weir keygen` makes a key")))?;
+    Ok(SigningKey::from_secret(secret))
+}
+
+pub fn read_list(path: &Path) -> Result<Validators, String> {
+    Validators::from_json(&fs::read(path).map_err(at(path))?).map_err(at(path))
+}
+
+/// The file has the old list or the new one, never a part.
+pub fn write_list(path: &Path, validators: Vec<Validator>) -> Result<(), String> {
+    let validators = Validators::new(validators).map_err(at(path))?;
+    let text = serde_json::to_string_pretty(&validators).map_err(at(path))? + "\n";
+    let new = path.with_added_extension("new");
+    fs::write(&new, text).and_then(|()| fs::rename(new, path)).map_err(at(path))
+}
+
+/// Puts the name of a file before what is wrong with it.
+pub fn at<E: Display>(path: &Path) -> impl Fn(E) -> String {
+    move |fault| format!("{}: {fault}", path.display())
+}

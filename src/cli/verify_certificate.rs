@@ -1,0 +1,242 @@
+//! `weir verify-certificate`: checks a certificate against files alone.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use clap::Args;
+use serde::Deserialize;
+
+use super::keygen::{at, read_list};
+use super::{Form, fail};
+use crate::protocol::certificate::{Certificate, Statement, matrix_digest, vector_digest};
+use crate::protocol::validators::Validators;
+use crate::runtime::system_files::read_matrix_file;
+use crate::solver::matrix_file::{MatrixFileError, read_rhs};
+use crate::solver::matrix_market::MatrixMarketError;
+use crate::solver::replica::Replica;
+use crate::solver::system::{CsrMatrix, LinearSystem};
+
+const EXAMPLES: &str = "\
+Exit codes:
+  0  the certificate holds, and all that was named fits it
+  1  something does not fit, and it is said what
+  2  a file cannot be read
+
+Examples:
+  weir verify-certificate certificate.json --validators validators.json
+  weir verify-certificate certificate.json --validators validators.json \\
+       --solution x.json --matrix A.mtx --vector b.mtx --tolerance 1e-8";
+
+/// Check that a quorum of validators has found a solution right
+///
+/// Needs no network. A certificate names A, b and x by their digests: name your files to see that it is about them.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct VerifyArguments {
+    /// What GET /api/v1/sessions/ID/certificate or POST /api/v1/verify has answered
+    #[arg(value_name = "FILE")]
+    certificate: PathBuf,
+    /// The list of validators, from somebody whom you trust
+    #[arg(long, value_name = "FILE", env = "WEIR_VALIDATORS")]
+    validators: PathBuf,
+    /// x: what GET …/solution has answered, an array in JSON, or a file of Matrix Market or NumPy
+    #[arg(long, value_name = "FILE")]
+    solution: Option<PathBuf>,
+    /// A, with all changes up to the certified version, in a file as `weir solve` reads it
+    #[arg(long, value_name = "FILE")]
+    matrix: Option<PathBuf>,
+    /// b, with all changes up to the certified version: an array in JSON, or a file of Matrix Market or NumPy
+    #[arg(long, value_name = "FILE")]
+    vector: Option<PathBuf>,
+    /// The certified relative residual has to be at most this
+    #[arg(long, value_name = "NUMBER")]
+    tolerance: Option<f64>,
+    /// The certificate has to carry this nonce
+    #[arg(long, value_name = "TEXT")]
+    nonce: Option<String>,
+}
+
+/// What the files hold.
+struct Given {
+    certificate: Certificate,
+    validators: Validators,
+    solution: Option<Vec<f64>>,
+    matrix: Option<CsrMatrix>,
+    vector: Option<Vec<f64>>,
+}
+
+pub fn run(arguments: &VerifyArguments) -> ExitCode {
+    let given = match arguments.read() {
+        Ok(given) => given,
+        Err(fault) => return fail(Form::Text, &fault),
+    };
+    let mut misfits = given.misfits();
+    misfits.extend(arguments.unmet(&given.certificate.statement));
+    if misfits.is_empty() {
+        given.describe();
+        return ExitCode::SUCCESS;
+    }
+    misfits.iter().for_each(|misfit| say!("not certified: {misfit}"));
+    ExitCode::FAILURE
+}
+
+impl VerifyArguments {
+    fn read(&self) -> Result<Given, String> {
+        let matrix = self.matrix.as_deref().map(read_matrix_file).transpose();
+        let certificate = read_certificate(&self.certificate)?;
+        let read_numbers = |path| read_numbers(path, certificate.statement.unknowns as usize);
+        Ok(Given {
+            validators: read_list(&self.validators)?,
+            solution: self.solution.as_deref().map(read_numbers).transpose()?,
+            matrix: matrix.map_err(|fault| fault.to_string())?.map(|system| system.into_parts().0),
+            vector: self.vector.as_deref().map(read_numbers).transpose()?,
+            certificate,
+        })
+    }
+
+    /// What the flags ask of a statement in vain.
+    fn unmet(&self, statement: &Statement) -> impl Iterator<Item = String> {
+        let Statement { relative_residual_bound: bound, nonce, .. } = statement;
+        let loose = self.tolerance.filter(|tolerance| !(..=*tolerance).contains(bound));
+        let loose = loose.map(|tolerance| {
+            format!("the relative residual may be {bound:e}, which is above {tolerance:e}")
+        });
+        let other = self.nonce.as_ref().filter(|wanted| *wanted != nonce);
+        loose
+            .into_iter()
+            .chain(other.map(|wanted| format!("expected the nonce {wanted:?}, found {nonce:?}")))
+    }
+}
+
+impl Given {
+    fn misfits(&self) -> Vec<String> {
+        let Self { certificate, validators, solution, matrix, vector } = self;
+        let statement = &certificate.statement;
+        let mut misfits: Vec<_> =
+            certificate.check(validators).err().iter().map(ToString::to_string).collect();
+        let of_numbers = |numbers: &Vec<f64>| (numbers.len(), vector_digest(numbers));
+        for (what, found, named) in [
+            (
+                "the x in the certificate",
+                certificate.x.as_deref().map(of_numbers),
+                statement.solution_digest,
+            ),
+            ("the solution", solution.as_ref().map(of_numbers), statement.solution_digest),
+            (
+                "the matrix",
+                matrix.as_ref().map(|it| (it.rows(), matrix_digest(it))),
+                statement.matrix_digest,
+            ),
+            ("the vector", vector.as_ref().map(of_numbers), statement.vector_digest),
+        ] {
+            let (unknowns, version) = (statement.unknowns, statement.system_version.0);
+            match found {
+                Some((rows, _)) if rows as u64 != unknowns => {
+                    misfits.push(format!(
+                        "{what} has {rows} rows, and the certified system has {unknowns}"
+                    ));
+                }
+                Some((_, found)) if found != named => {
+                    misfits.push(format!("{what} is not that of version {version}: expected the digest {named}, found {found}"));
+                }
+                Some(_) | None => {}
+            }
+        }
+        if misfits.is_empty() { self.false_bound().into_iter().collect() } else { misfits }
+    }
+
+    /// Whoever has all three need not believe the validators.
+    fn false_bound(&self) -> Option<String> {
+        let system = LinearSystem::new(self.matrix.clone()?, self.vector.clone()?).ok()?;
+        let found = Replica::from(system).residual_bounds(self.x()?);
+        (!self.certificate.statement.covers(found)).then(|| {
+            format!(
+                "the validators have signed a false bound: the residual norm is {:e}",
+                found.norm
+            )
+        })
+    }
+
+    fn x(&self) -> Option<&Vec<f64>> {
+        self.solution.as_ref().or(self.certificate.x.as_ref().map(Arc::as_ref))
+    }
+
+    fn describe(&self) {
+        let Certificate { statement, signatures, .. } = &self.certificate;
+        let mut signers: Vec<&str> = signatures.iter().map(|it| it.validator.as_str()).collect();
+        signers.sort_unstable();
+        say!(
+            "certified   by {} of {} validators: {}",
+            signers.len(),
+            self.validators.all().len(),
+            signers.join(", ")
+        );
+        say!(
+            "session     {}, version {}, {} unknowns",
+            statement.session_id,
+            statement.system_version.0,
+            statement.unknowns
+        );
+        // Three digits, and still upper bounds.
+        let [norm, relative] =
+            [statement.residual_norm_bound, statement.relative_residual_bound].map(|it| it * 1.006);
+        say!("residual    at most {norm:.2e}, relative {relative:.2e}");
+        if !statement.nonce.is_empty() {
+            say!("nonce       {:?}", statement.nonce);
+        }
+        for (what, is_given) in [
+            ("solution", self.x().is_some()),
+            ("matrix", self.matrix.is_some()),
+            ("vector", self.vector.is_some()),
+        ] {
+            match is_given {
+                true => say!("{what:<12}fits"),
+                false => say!("{what:<12}not compared: name it with --{what}"),
+            }
+        }
+    }
+}
+
+fn read_certificate(path: &Path) -> Result<Certificate, String> {
+    /// Other answers of a server.
+    #[derive(Deserialize)]
+    struct Answer {
+        certificate: Option<Certificate>,
+        certified: Option<bool>,
+        detail: Option<String>,
+        statement: Option<Statement>,
+    }
+    let text = fs::read(path).map_err(at(path))?;
+    match serde_json::from_slice(&text).map_err(at(path))? {
+        Answer { statement: Some(_), .. } => serde_json::from_slice(&text).map_err(at(path)),
+        Answer { certificate: Some(certificate), .. } => Ok(certificate),
+        Answer { detail: Some(detail), .. } => {
+            Err(at(path)(format!("expected a certificate, found the problem {detail:?}")))
+        }
+        Answer { certified: Some(false), .. } => {
+            Err(at(path)("it has no certificate: too few validators have signed"))
+        }
+        Answer { .. } => Err(at(path)("expected a certificate, with `statement` and `signatures`")),
+    }
+}
+
+fn read_numbers(path: &Path, unknowns: usize) -> Result<Vec<f64>, String> {
+    #[derive(Deserialize)]
+    struct Solution {
+        x: Vec<f64>,
+    }
+    let text = fs::read(path).map_err(at(path))?;
+    match text.trim_ascii_start().first() {
+        Some(b'[') => serde_json::from_slice(&text).map_err(at(path)),
+        Some(b'{') => serde_json::from_slice(&text).map(|Solution { x }| x).map_err(at(path)),
+        _ => match read_rhs(text.as_slice(), unknowns) {
+            // It can be read, and does not fit.
+            Err(MatrixFileError::Text(MatrixMarketError::RhsShape { rows, cols: 1, .. })) => {
+                read_rhs(text.as_slice(), rows).map_err(at(path))
+            }
+            read => read.map_err(at(path)),
+        },
+    }
+}

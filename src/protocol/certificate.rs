@@ -1,0 +1,214 @@
+//! What validators sign, and when their signatures are a certificate. The guide gives the same bytes to those who write
+//! a checker of their own, so no layout here may change under the same purpose.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::ids::{SessionId, SystemVersion};
+use crate::protocol::keys::{Hex, Signature};
+use crate::protocol::validators::Validators;
+use crate::solver::replica::ResidualBounds;
+use crate::solver::system::{CsrMatrix, Rows};
+
+/// Longest nonce, in characters.
+pub const NONCE_MAX: usize = 128;
+/// Bytes that are hashed at a time: BLAKE3 is fast only on long pieces.
+const PIECE_BYTES: usize = 1 << 16;
+
+/// A BLAKE3 hash.
+pub type Digest = Hex<32>;
+
+/// A statement that more than two thirds of the validators have confirmed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Certificate {
+    pub statement: Statement,
+    pub signatures: Vec<Signed>,
+    /// The solution that the statement is about, where it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Vec<f64>, required = false)]
+    pub x: Option<Arc<Vec<f64>>>,
+}
+
+/// The `x` of this digest solves the system of these digests within these bounds.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Statement {
+    #[schema(value_type = String)]
+    pub validators_digest: Digest,
+    pub session_id: SessionId,
+    pub system_version: SystemVersion,
+    #[schema(value_type = String)]
+    pub matrix_digest: Digest,
+    #[schema(value_type = String)]
+    pub vector_digest: Digest,
+    #[schema(value_type = String)]
+    pub solution_digest: Digest,
+    pub unknowns: u64,
+    /// At least `‖b − A x‖₂`, with all rounding counted.
+    pub residual_norm_bound: f64,
+    /// At least that norm divided by `‖b‖₂`; the norm itself where `b = 0`.
+    pub relative_residual_bound: f64,
+    /// Chosen by whoever asked for the certificate; empty where nobody did.
+    pub nonce: String,
+}
+
+/// An Ed25519 signature, and the name of the validator that has made it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Signed {
+    pub validator: String,
+    #[schema(value_type = String)]
+    pub signature: Signature,
+}
+
+/// What a validator says of a statement, with its signature.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Vote {
+    pub stance: Stance,
+    pub statement: Statement,
+    pub signed: Signed,
+}
+
+/// The owner of a session proposes a statement. Witnesses confirm or refute it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Stance {
+    Proposed,
+    Confirmed,
+    Refuted,
+}
+
+/// Why a certificate does not hold.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateFault {
+    #[error("it names the list of validators {named}, and this list has the digest {found}")]
+    OtherList { named: Digest, found: Digest },
+    #[error("{0:?} is not in the list, or has not signed this statement")]
+    NotSigned(String),
+    #[error("{0:?} is among the signers twice")]
+    Twice(String),
+    #[error("{signed} validators have signed, and it takes {quorum}")]
+    TooFew { signed: usize, quorum: usize },
+}
+
+impl Certificate {
+    /// Checks every signature, also those beyond the quorum. It does not look at `x`.
+    ///
+    /// # Errors
+    /// The first thing that does not fit.
+    pub fn check(&self, validators: &Validators) -> Result<(), CertificateFault> {
+        let (named, found) = (self.statement.validators_digest, validators.digest());
+        if named != found {
+            return Err(CertificateFault::OtherList { named, found });
+        }
+        let message = self.statement.message(Stance::Confirmed);
+        for (at, Signed { validator, signature }) in self.signatures.iter().enumerate() {
+            if self.signatures[..at].iter().any(|earlier| earlier.validator == *validator) {
+                return Err(CertificateFault::Twice(validator.clone()));
+            }
+            if !validators.has_signed(validator, &message, signature) {
+                return Err(CertificateFault::NotSigned(validator.clone()));
+            }
+        }
+        let (signed, quorum) = (self.signatures.len(), validators.quorum());
+        if signed >= quorum { Ok(()) } else { Err(CertificateFault::TooFew { signed, quorum }) }
+    }
+}
+
+impl Statement {
+    /// The bytes that are signed: the purpose, then all members in their order.
+    pub fn message(&self, stance: Stance) -> Vec<u8> {
+        let Self {
+            validators_digest,
+            session_id,
+            system_version,
+            matrix_digest,
+            vector_digest,
+            solution_digest,
+            unknowns,
+            residual_norm_bound,
+            relative_residual_bound,
+            nonce,
+        } = self;
+        let purpose = match stance {
+            Stance::Proposed => "weir proposed 1\n",
+            Stance::Confirmed => "weir confirmed 1\n",
+            Stance::Refuted => "weir refuted 1\n",
+        };
+        [
+            purpose.as_bytes(),
+            &validators_digest.0,
+            &session_id.bits().to_be_bytes(),
+            &system_version.0.to_le_bytes(),
+            &matrix_digest.0,
+            &vector_digest.0,
+            &solution_digest.0,
+            &unknowns.to_le_bytes(),
+            &residual_norm_bound.to_le_bytes(),
+            &relative_residual_bound.to_le_bytes(),
+            nonce.as_bytes(),
+        ]
+        .concat()
+    }
+
+    /// The digests of `A` and `b`.
+    pub fn system(&self) -> [Digest; 2] {
+        [self.matrix_digest, self.vector_digest]
+    }
+
+    /// Whether its bounds are numbers, and at least those that were found.
+    pub fn covers(&self, found: ResidualBounds) -> bool {
+        (found.norm..f64::INFINITY).contains(&self.residual_norm_bound)
+            && (found.relative..f64::INFINITY).contains(&self.relative_residual_bound)
+    }
+}
+
+impl Vote {
+    /// Whether the validator that it names has signed it.
+    pub fn is_genuine(&self, validators: &Validators) -> bool {
+        let Signed { validator, signature } = &self.signed;
+        self.statement.nonce.chars().count() <= NONCE_MAX
+            && validators.has_signed(validator, &self.statement.message(self.stance), signature)
+    }
+
+    /// Whether the two name different systems for one version, or only one of them refutes the same claim.
+    pub fn contradicts(&self, other: &Self) -> bool {
+        let version = |vote: &Self| (vote.statement.session_id, vote.statement.system_version);
+        let claim = |vote: &Self| Statement { nonce: String::new(), ..vote.statement.clone() };
+        let refutes = |vote: &Self| vote.stance == Stance::Refuted;
+        version(self) == version(other) && self.statement.system() != other.statement.system()
+            || refutes(self) != refutes(other) && claim(self) == claim(other)
+    }
+}
+
+/// Of the entries that are not 0, by rows: row and column in 32 bits, then the value, all little-endian. O(nnz).
+pub fn matrix_digest(matrix: &CsrMatrix) -> Digest {
+    let rows = Rows::of(matrix);
+    let of_row = |row: usize| {
+        let entries = rows.entries(row).filter(|(_, value)| *value != 0.0);
+        entries.map(move |(col, value)| {
+            (row as u128 | u128::from(col) << 32 | u128::from(value.to_bits()) << 64).to_le_bytes()
+        })
+    };
+    digest_of((0..rows.count()).flat_map(of_row))
+}
+
+/// Of the values, little-endian. −0 counts as 0, because not every file keeps its sign. O(n).
+pub fn vector_digest(values: &[f64]) -> Digest {
+    digest_of(values.iter().map(|value| (value + 0.0).to_le_bytes()))
+}
+
+fn digest_of<const N: usize>(items: impl Iterator<Item = [u8; N]>) -> Digest {
+    let (mut hasher, mut piece) = (blake3::Hasher::new(), Vec::with_capacity(PIECE_BYTES / N));
+    items.for_each(|item| {
+        piece.push(item);
+        if piece.len() == PIECE_BYTES / N {
+            hasher.update(piece.as_flattened());
+            piece.clear();
+        }
+    });
+    Hex(hasher.update(piece.as_flattened()).finalize().into())
+}

@@ -1,0 +1,103 @@
+//! What the owner of a session wants of a witness, and what that answers.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::SystemVersion;
+use crate::protocol::certificate::{Signed, Statement, Vote};
+use crate::solver::live::CostDelta;
+use crate::solver::replica::Replica;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Duty {
+    /// Take this copy in the place of yours.
+    Hold(SystemVersion, #[serde(with = "arrays")] Replica),
+    /// Bring your copy up to date.
+    Apply(Vec<Arc<Updates>>),
+    /// Check this against your copy, and vote.
+    Check(Arc<Proposal>),
+    /// The life of the session that has come to this version is over.
+    Forget(SystemVersion),
+}
+
+/// Accepted updates in their order. Each makes one version.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Updates {
+    pub after: SystemVersion,
+    #[serde(with = "packed")]
+    pub deltas: Vec<CostDelta>,
+}
+
+/// An `x`, and what its owner claims of it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Proposal {
+    pub statement: Statement,
+    pub x: Arc<Vec<f64>>,
+    /// An owner that is a validator answers for its claim.
+    pub proposer: Option<Signed>,
+    /// What a copy takes, so that none is sent to a witness without room for it.
+    pub copy_bytes: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Testimony {
+    Done,
+    Voted(Box<Vote>),
+    Declined(Declined),
+}
+
+/// Why a witness has not done what was wanted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Declined {
+    /// Its copy is missing, of another version, or has other digests. It wants a new one.
+    NoCopy,
+    /// It knows a later life of the session, or has signed a later version or another system for this one.
+    Superseded,
+    NoRoom,
+    LedgerFailed,
+    /// The proposal does not fit its `x`, its session or the list of validators.
+    Malformed,
+}
+
+/// Deltas without the names of their members, which would be four fifths of a storm.
+mod packed {
+    use serde::{Deserialize, Deserializer, Serializer, de, ser};
+    use serde_bytes::ByteBuf;
+
+    use super::CostDelta;
+
+    pub fn serialize<S: Serializer>(deltas: &[CostDelta], out: S) -> Result<S::Ok, S::Error> {
+        out.serialize_bytes(&postcard::to_stdvec(deltas).map_err(ser::Error::custom)?)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<CostDelta>, D::Error> {
+        postcard::from_bytes(&ByteBuf::deserialize(from)?).map_err(de::Error::custom)
+    }
+}
+
+/// A copy as compressed rows and `b`. What is read is checked as any system is.
+mod arrays {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+    use super::Replica;
+    use crate::solver::system::{CsrMatrix, LinearSystem, Rows};
+
+    pub fn serialize<S: Serializer>(replica: &Replica, out: S) -> Result<S::Ok, S::Error> {
+        let mut merged = replica.clone();
+        let rows = Rows::of(merged.matrix());
+        (rows.pointers, rows.indices, rows.values, replica.rhs()).serialize(out)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Replica, D::Error> {
+        let (pointers, indices, values, rhs): (Vec<u32>, _, _, Vec<f64>) =
+            Deserialize::deserialize(from)?;
+        let system = || {
+            pointers.first().filter(|first| **first == 0)?;
+            let matrix =
+                CsrMatrix::try_new((rhs.len(), rhs.len()), pointers, indices, values).ok()?;
+            LinearSystem::new(matrix, rhs).ok()
+        };
+        system().map(Replica::from).ok_or_else(|| de::Error::custom("the arrays are no system"))
+    }
+}
