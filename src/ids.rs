@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -67,6 +68,39 @@ pub enum UpdateKey {
     Sequence(u64),
     Id(Box<str>),
 }
+
+/// Names a feed within its tenant.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(transparent)]
+#[schema(value_type = String)]
+pub struct FeedName(Arc<str>);
+
+impl FeedName {
+    pub const BYTES_MAX: usize = 64;
+
+    /// None unless it has 1 to 64 ASCII letters, digits, `_`, `-` or `.`.
+    pub fn new(name: &str) -> Option<Self> {
+        let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
+        (is_plain && (1..=Self::BYTES_MAX).contains(&name.len())).then(|| Self(name.into()))
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for FeedName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Where an update stands in its feed. Positions ascend, but not by one.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+)]
+#[serde(transparent)]
+pub struct FeedPosition(pub u64);
 
 /// Names one check of a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

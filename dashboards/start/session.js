@@ -89,8 +89,8 @@ class Session {
   }
 
   /** Takes what a frame says of x and of how far it is. */
-  note({ type, system_version, settled_version = -1, x, x_partial, converged }) {
-    if (type === 'error') this.isStuck = true;
+  note({ type, system_version, settled_version = -1, x, x_partial, converged, problem }) {
+    if (type === 'error' && !problem.type.startsWith('/problems/feed-')) this.isStuck = true;
     if (converged) this.isStuck = false;
     this.settled = Math.max(this.settled, settled_version);
     // A snapshot comes before updates that carry all of x.

@@ -2,6 +2,7 @@
 //! one, an array, or a stream of lines that stays open.
 
 mod addressed;
+mod feeds;
 mod pending_updates;
 mod stream;
 
@@ -32,6 +33,7 @@ use crate::protocol::costs::{
     write_answers,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::warning::Warning;
 use crate::solver::numpy::inflated_bytes;
 
 /// An item of a body is an edit at most (40 to 48 bytes), beside the arrays that it was read into (12).
@@ -196,6 +198,11 @@ async fn await_solved(
     });
     let settled: BTreeMap<_, _> = join_all(settled).await.into_iter().collect();
     for answer in answers {
+        if answer.0.feed.is_some() {
+            let detail =
+                "ignored for a feed: read a session's solution with `settled=1`".to_owned();
+            answer.0.warnings.push(Warning { pointer: "?wait_ms".to_owned(), detail });
+        }
         let Some((session, version)) = accepted(answer) else { continue };
         answer.0.settled = Some(settled[&session] >= Some(version));
     }

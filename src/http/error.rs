@@ -12,6 +12,7 @@ use actix_web::{HttpResponse, ResponseError};
 use crate::node::NodeError;
 use crate::policy::admission::Overload;
 use crate::protocol::problem::{More, Problem, ProblemKind};
+use crate::runtime::feed_log::FeedFault;
 use crate::session::messages::{
     CostsUnavailable, OpenRefused, QuestionUnavailable, SolutionUnavailable,
 };
@@ -93,7 +94,10 @@ impl From<NodeError> for HttpProblem {
             NodeError::Refused(OpenRefused::Draining) | NodeError::Stopped => {
                 Problem::new(ProblemKind::Draining, detail).with_retry_after(RETRY_AFTER_LIMIT)
             }
-            NodeError::Store(_) => Problem::new(ProblemKind::StoreUnavailable, detail)
+            NodeError::Feed(FeedFault::TooMany(_)) => {
+                Problem::new(ProblemKind::TooManyFeeds, detail).with_way_out("use a feed that is there")
+            }
+            NodeError::Store(_) | NodeError::Feed(FeedFault::Store(_)) => Problem::new(ProblemKind::StoreUnavailable, detail)
                 .with_retry_after(RETRY_AFTER_LIMIT),
             NodeError::NotForgotten { .. } => Problem::new(ProblemKind::StoreUnavailable, detail)
                 .with_retry_after(RETRY_AFTER_LIMIT)

@@ -15,7 +15,9 @@ use crate::http::address::{WAIT_DEFAULT, read_wait};
 use crate::http::address::{query_pairs, session_of};
 use crate::http::error::HttpProblem;
 use crate::http::negotiation::negotiate;
-use crate::ids::SystemVersion;
+use crate::ids::{SessionId, SystemVersion};
+use crate::node::NodeError;
+use crate::policy::durability::life_of;
 use crate::protocol::json::{Fault, Faults, JsonObject, write_f64, write_u64};
 use crate::protocol::ndjson::write_accuracy;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -45,20 +47,16 @@ pub async fn solution(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
     let session = session_of(&path)?;
-    let Asked { indices, wait, mut at_least } = asked_of(&request)?;
-    let reading = match wait {
-        None => access.node.read(session, None, indices.as_deref()).await?,
-        Some(wait) => {
-            let version = match at_least {
-                Some(version) => version,
-                None => access.node.status(session).await?.system_version,
-            };
-            at_least = Some(version);
-            access.node.read_solved(session, version, wait, indices.as_deref()).await?
-        }
+    let Asked { indices, wait, at_least } = asked_of(&request)?;
+    let (reading, is_settled) = match (wait, at_least) {
+        (None, _) => judged(access.node.read(session, None, indices.as_deref()).await?, None),
+        (Some(wait), Some(version)) => judged(
+            access.node.read_solved(session, version, wait, indices.as_deref()).await?,
+            at_least,
+        ),
+        (Some(wait), None) => read_present(&access, session, wait, indices.as_deref()).await?,
     };
     access.confirm().await?;
-    let is_settled = reading.solves(at_least);
     let x = reading.state.as_ref().map(|state| Arc::clone(&state.x));
     check_indices(indices.as_deref().unwrap_or_default(), reading.status.unknowns)?;
     let response = headed(&reading, is_settled);
@@ -66,6 +64,38 @@ pub async fn solution(
         return Ok(binary(response, x));
     }
     Ok(json_with(response, described(&reading, is_settled, indices), x))
+}
+
+/// Waits for a solution with all updates that were acknowledged so far, those of feeds too. Tells whether it is one.
+async fn read_present(
+    access: &Access,
+    session: SessionId,
+    wait: Duration,
+    indices: Option<&[u32]>,
+) -> Result<(Reading, bool), NodeError> {
+    let (node, clock) = (&access.node, &access.clock);
+    let status = node.status(session).await?;
+    if status.feeds.is_empty() || status.end_reason.is_some() {
+        let version = status.system_version;
+        return Ok(judged(node.read_solved(session, version, wait, indices).await?, Some(version)));
+    }
+    let began = clock.now();
+    let left = || wait.saturating_sub(clock.now().since(began));
+    while let Some(status) = clock.within(left(), Box::pin(node.catch_up(session))).await {
+        let version = status?.system_version;
+        let reading = node.read_solved(session, version, left(), indices).await?;
+        // A later life has greater versions, but may have to read the feeds again.
+        if life_of(reading.status.system_version.0) == life_of(version.0) {
+            return Ok(judged(reading, Some(version)));
+        }
+    }
+    Ok((node.read(session, None, indices).await?, false))
+}
+
+/// A reading, and whether it solves this version.
+fn judged(reading: Reading, version: Option<SystemVersion>) -> (Reading, bool) {
+    let is_settled = reading.solves(version);
+    (reading, is_settled)
 }
 
 /// The head of an answer, which says what is known of its `x`.

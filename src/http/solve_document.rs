@@ -31,6 +31,7 @@ struct Told {
 /// One document tells of one solve, so its session does not stay.
 pub fn solve_once(mut prepared: PreparedSession) -> PreparedSession {
     if std::mem::take(&mut prepared.stream.live) {
+        prepared.stream.feeds.clear();
         prepared.warnings.push(Warning {
             pointer: "/options/live".to_owned(),
             detail: "ignored: the answer is one document; `POST /api/v1/sessions` opens a session \

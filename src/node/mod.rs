@@ -7,6 +7,7 @@
 
 mod drift_detector;
 mod failover_supervisor;
+mod feeds;
 pub mod messages;
 mod questions;
 pub mod recorder;
@@ -28,6 +29,9 @@ use tokio::sync::Semaphore;
 use crate::ids::{NodeId, SessionId, WorkerId};
 use crate::node::drift_detector::DriftDetector;
 use crate::node::failover_supervisor::FailoverSupervisor;
+pub use crate::node::feeds::Published;
+use crate::node::feeds::follower::Follower;
+use crate::node::feeds::hub::FeedHub;
 use crate::node::messages::{
     CloseStore, Drain, FetchFailed, FindSession, Found, GetNodeStatus, GetParkedStatus, GetRoom,
     LeaveParked, ListKept, NoRoom, NotFetched, OpenSession, Release, SettleStore, TakeUp,
@@ -148,6 +152,7 @@ pub struct Node {
 struct Parts {
     directory: Addr<SessionDirectory>,
     index: SessionIndex,
+    feeds: Arc<FeedHub>,
     verifier: Addr<Verifier>,
     store: Option<Store>,
     /// Where other nodes share the store.
@@ -247,6 +252,7 @@ impl Node {
         let streams_max = config.streams_max;
         let index = SessionIndex::default();
         let listed = index.clone();
+        let feeds = Arc::new(FeedHub::new(own.clone(), storage.as_deref(), duration_max));
         let (mut store, lease) = (None, storage.as_ref().and_then(|storage| storage.lease()));
         let mut relay = None;
         let directory = SessionDirectory::create(|ctx| {
@@ -283,6 +289,7 @@ impl Node {
             let forget_kept = store.as_ref().map(|store| store.address.clone().recipient());
             let around = Around {
                 threads,
+                feeds: Arc::clone(&feeds),
                 queue,
                 directory,
                 verifier: checks,
@@ -298,6 +305,7 @@ impl Node {
             relay,
             directory,
             index,
+            feeds,
             verifier,
             store,
             environment: own,
@@ -384,7 +392,7 @@ impl Node {
     /// Starts a session; the caller holds the first listener if it asked to listen.
     ///
     /// # Errors
-    /// [`NodeError::Refused`] when the node drains, or no node has room.
+    /// [`NodeError::Refused`] when the node drains, or no node has room; [`NodeError::Feed`].
     pub async fn open(&self, new: NewSession) -> Result<Opened, NodeError> {
         let include_solution = new.stream.include_solution;
         let Opened { session, frames } = self.admit(new).await?;
@@ -397,9 +405,10 @@ impl Node {
 
     async fn admit(&self, new: NewSession) -> Result<Opened, NodeError> {
         self.require(Right::Solve)?;
-        let NewSession { engine, stream, warnings, listener } = new;
+        let NewSession { engine, mut stream, warnings, listener } = new;
         let channel = listener.map(|socket| self.channel(&socket)).transpose()?;
         let (listener, frames) = channel.unzip();
+        self.place_cursors(&mut stream.feeds).await?;
         let (engine, checkpoint) = match self.parts.store.is_some() && stream.live {
             true => {
                 // A copy of all of it, beside whatever else this thread serves.
@@ -707,6 +716,7 @@ struct SessionThread {
 /// Whom a session has to do with, and where it may run.
 struct Around {
     threads: Vec<SessionThread>,
+    feeds: Arc<FeedHub>,
     queue: Addr<WorkQueue>,
     directory: Addr<SessionDirectory>,
     verifier: Addr<Verifier>,
@@ -720,7 +730,7 @@ fn session_factory(
     environment: Environment,
     around: Around,
 ) -> impl Fn(SessionSeed) -> SessionHandle + Send {
-    let Around { threads, queue, directory, verifier, store, coordinators } = around;
+    let Around { threads, feeds, queue, directory, verifier, store, coordinators } = around;
     let opened = std::cell::Cell::new(0usize);
     move |mut seed| {
         let order = seed.engine.system().order();
@@ -748,12 +758,16 @@ fn session_factory(
             }),
         };
         let (environment, config) = (environment.clone(), config.clone());
+        let (follower, progress) = Follower::of(&seed, &feeds).unzip();
         let coordinators = coordinators.clone().filter(|_| seed.stream.swarm_enabled);
         let address = place.start(move |ctx: &mut Context<Session>| {
             links.coordinator = coordinators.map(|(place, around)| {
                 let of = actix::AsyncContext::address(ctx).recipient();
                 place.start(move |_| ConsensusCoordinator::new(around, session, of)).recipient()
             });
+            if let Some(follower) = follower {
+                actix_rt::spawn(follower.run(actix::AsyncContext::address(ctx).recipient()));
+            }
             Session::new(seed, environment, &config, links)
         });
         SessionHandle {
@@ -770,6 +784,7 @@ fn session_factory(
             residuals: detector.clone().recipient(),
             forget_residuals: detector.clone().recipient(),
             unknowns: order,
+            feeds: progress,
             park: address.clone().recipient(),
             stop: address.recipient(),
             has_left,

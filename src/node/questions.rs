@@ -38,6 +38,15 @@ impl Node {
         Ok(*answer!(self, session, Question::Status => Status))
     }
 
+    /// The status of a session when it has decided on every update that its feeds hold now. One read of the store for
+    /// each feed.
+    ///
+    /// # Errors
+    /// [`NodeError::UnknownSession`], [`NodeError::Feed`].
+    pub async fn catch_up(&self, session: SessionId) -> Result<SessionStatus, NodeError> {
+        Ok(*answer!(self, session, Question::CatchUp => Status))
+    }
+
     /// The norms of the states that a session has announced last, oldest first, at most 1,000.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ use crate::node::messages::{
 };
 use crate::policy::durability::{self, AtWork, Durability};
 use crate::policy::ownership::Tenure;
-use crate::protocol::record::{UpdateRecord, closing_to_bytes};
+use crate::protocol::record::{UpdateRecord, closing_to_bytes, with_cursors};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::mistake::Mistake;
@@ -435,7 +435,7 @@ impl Handler<Keep> for SessionStore {
                 let life = durability::life_of(record.checkpoint.version.0);
                 StorageWrite::Session { session, life, record: record.to_bytes() }
             }
-            Kept::Updates(_) | Kept::Closing(_) if self.broken.contains_key(&session) => {
+            Kept::Updates(..) | Kept::Closing(_) if self.broken.contains_key(&session) => {
                 let fault = self.broken[&session].clone();
                 return reply_to.do_send(KeepDone { ticket, kept: Err(fault) });
             }
@@ -443,10 +443,12 @@ impl Handler<Keep> for SessionStore {
                 let record = closing_to_bytes(session, last);
                 StorageWrite::Updates { session, number: u64::MAX, record }
             }
-            Kept::Updates(updates) => {
-                let number = updates.last().map_or(0, |update| update.version.0);
+            Kept::Updates(updates, cursors) => {
                 let record = UpdateRecord::to_bytes(session, &updates);
-                StorageWrite::Updates { session, number, record }
+                let record =
+                    if cursors.is_empty() { record } else { with_cursors(&record, &cursors) };
+                // Not by version: a cursor also moves past an update that makes none.
+                StorageWrite::Updates { session, number: ticket, record }
             }
         };
         self.pending.push(write);

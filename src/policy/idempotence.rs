@@ -95,7 +95,7 @@ impl Counted {
 }
 
 /// The same for equal deltas, on every machine.
-fn digest(delta: &CostDelta) -> u64 {
+pub fn digest(delta: &CostDelta) -> u64 {
     let mut hasher = blake3::Hasher::new();
     for Edit { place, change, old_value } in delta.rhs() {
         hasher.update(b"b").update(&(place.row as u64).to_le_bytes());
@@ -132,7 +132,8 @@ impl RecentIds {
     }
 }
 
-fn id_digest(node: &str, id: &str) -> u128 {
+/// The same for an equal sender and id, on every machine.
+pub fn id_digest(node: &str, id: &str) -> u128 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&(node.len() as u64).to_le_bytes()).update(node.as_bytes()).update(id.as_bytes());
     let mut digest = [0; 16];

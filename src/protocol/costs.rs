@@ -12,7 +12,7 @@ mod update;
 pub use answer::{CostAnswer, Tally, write_answer, write_answers, write_end};
 pub use lines::{Line, LineBuffer};
 pub use receipt::Receipt;
-pub use update::{CostUpdate, Reach};
+pub use update::{CostUpdate, Reach, Target};
 
 use crate::ids::SessionId;
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};

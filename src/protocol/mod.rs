@@ -8,6 +8,7 @@ pub mod certification;
 pub mod costs;
 pub mod duration;
 pub mod entries;
+pub mod feeds;
 pub mod frame;
 pub mod frame_text;
 pub mod json;

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::policy::announcing::UpdateEvery;
+use crate::protocol::feeds::read_feeds;
 use crate::protocol::json::{Fault, JsonReader, Kind, Malformed, write_string};
 use crate::protocol::matrix::unknown_member;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -17,7 +18,7 @@ use crate::solver::change_tracker::XPartialMax;
 use crate::solver::options::{OptionFault, SolveOptions, UnknownName};
 
 /// Every option there is.
-const OPTIONS: [&str; 19] = [
+const OPTIONS: [&str; 20] = [
     "method",
     "tolerance",
     "max_iterations",
@@ -33,6 +34,7 @@ const OPTIONS: [&str; 19] = [
     "include_solution",
     "flush_interval_ms",
     "linger_ms",
+    "feeds",
     "live",
     "swarm_enabled",
     "verification_enabled",
@@ -95,6 +97,10 @@ impl RequestOptions {
             "include_solution" => set(&mut stream.include_solution, reader.boolean()?),
             "x_partial_max" => set(&mut stream.x_partial_max, x_partial_max(reader)?),
             "update_every" => set(&mut stream.update_every, update_every(reader)?),
+            "feeds" => {
+                read_feeds(reader, &mut stream.feeds)?;
+                stream.live |= !stream.feeds.is_empty();
+            }
             "live" => stream.live |= reader.boolean()?.unwrap_or(false),
             "swarm_enabled" => {
                 set(&mut stream.swarm_enabled, reader.boolean()?);
@@ -127,7 +133,8 @@ impl RequestOptions {
             let mut reader = JsonReader::new(&text, &format!("?{name}"));
             // `cg` needs no quotes in an address; numbers, `true` and `false` are read as they stand. A
             // parameter that is not meant is left out, so `null` is a word like others.
-            let has_value = reader.peek().is_ok_and(|kind| kind != Kind::Null);
+            // The name of a feed is a word, even if it looks like a number.
+            let has_value = name != "feeds" && reader.peek().is_ok_and(|kind| kind != Kind::Null);
             if !has_value || reader.skip().is_err() || reader.finish().is_err() {
                 let mut quoted = Vec::new();
                 write_string(&mut quoted, value);

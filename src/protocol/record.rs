@@ -2,6 +2,10 @@
 //! version, and the updates that were accepted since. Every record carries a digest and the name of its
 //! session, so that one which was altered, cut short or put elsewhere is noticed and never taken for true.
 
+mod feeds;
+
+pub use feeds::{feed_update_from_bytes, feed_update_to_bytes, split_cursors, with_cursors};
+
 use std::borrow::Cow;
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -12,6 +16,7 @@ use crate::ids::{FrameSequence, SessionId, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
 use crate::policy::announcing::UpdateEvery;
 use crate::policy::idempotence::{AcceptedUpdates, Counted, Forgotten, RecentIds};
+use crate::protocol::feeds::FeedCursor;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
 use crate::solver::change_tracker::XPartialMax;
@@ -103,6 +108,8 @@ struct SessionText<'a> {
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Additions {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    feeds: Vec<FeedCursor>,
     swarm_enabled: bool,
 }
 
@@ -200,7 +207,8 @@ impl SessionRecord {
             ids: Cow::Borrowed(accepted.ids()),
         };
         let room = 16 * matrix.nnz() + 24 * rhs.len() + 1_024;
-        let additions = Additions { swarm_enabled: stream.swarm_enabled };
+        let additions =
+            Additions { feeds: stream.feeds.clone(), swarm_enabled: stream.swarm_enabled };
         if additions == Additions::default() {
             return sealed(SESSION, &(text, tenant.as_str()), room);
         }
@@ -408,6 +416,7 @@ impl StreamText {
             flush_interval,
             linger,
             live,
+            feeds: _,
             swarm_enabled: _,
             verification_enabled,
             verification_interval,
@@ -440,6 +449,7 @@ impl StreamText {
             flush_interval: self.flush_interval,
             linger: self.linger,
             live: self.live,
+            feeds: additions.feeds.clone(),
             swarm_enabled: additions.swarm_enabled,
             verification_enabled: self.verification_enabled,
             verification_interval: self.verification_interval,

@@ -7,6 +7,7 @@ use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::Tenant;
 use crate::policy::residuals::{Course, ResidualHistory, Trend};
 use crate::protocol::certification::{Contradiction, ValidatorStatus};
+use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::timestamp::Timestamp;
 use crate::solver::options::{MethodName, PreconditionerName};
@@ -44,6 +45,9 @@ pub struct SessionStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub outdated_ms: Option<u32>,
+    /// The feeds that it follows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub feeds: Vec<FeedCursor>,
     /// Whether all of it would outlast the server; absent where it is not to.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use crate::policy::announcing::UpdateEvery;
 use crate::policy::verification;
+use crate::protocol::feeds::FeedCursor;
 use crate::solver::change_tracker::XPartialMax;
 
 /// How a session is announced to one listener. Build with `..Default::default()`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamOptions {
     /// The solve ends with `time_budget` when it has run this long; `None` leaves it to
     /// `max_iterations`.
@@ -26,6 +27,8 @@ pub struct StreamOptions {
     pub linger: Option<Duration>,
     /// Whether the session stays when its solve is done, to take changes of costs.
     pub live: bool,
+    /// The feeds that a live session follows, and how far it has read each.
+    pub feeds: Vec<FeedCursor>,
     /// Whether validators certify its solved states. Only a live session has it.
     pub swarm_enabled: bool,
     /// Whether the session checks its states unasked: the one that it calls solved in full, others by rows
@@ -45,6 +48,7 @@ impl Default for StreamOptions {
             flush_interval: None,
             linger: None,
             live: false,
+            feeds: vec![],
             swarm_enabled: false,
             verification_enabled: true,
             verification_interval: verification::INTERVAL,

@@ -7,6 +7,7 @@ pub mod edge_table;
 pub mod entropy;
 pub mod environment;
 pub mod event;
+pub mod feed_log;
 pub mod file_version;
 pub mod keys;
 pub mod ledger;

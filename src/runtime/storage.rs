@@ -2,6 +2,7 @@
 //! what a record says is `protocol::record`'s.
 
 pub mod folder;
+pub mod local_feeds;
 pub mod redis;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{PublicKey, SessionId};
+use crate::runtime::clock::Clock;
+use crate::runtime::feed_log::{FeedFault, FeedLog};
 
 /// A change of what is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -164,6 +167,12 @@ pub trait Storage: Send {
         Ok(())
     }
 
+    /// Its place for feeds, if it has one. That is not opened before it is used. Feeds that are not written for
+    /// `time_to_live` vanish.
+    fn feeds(&self, _clock: &Clock, _time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
+        None
+    }
+
     /// Leaves it in order, and lets go of all sessions. It is opened again where something follows.
     fn close(&mut self) {}
 
@@ -243,5 +252,11 @@ impl StorageFault {
 
     pub fn is_cut_off(&self) -> bool {
         matches!(self, Self::CutOff(_))
+    }
+}
+
+impl From<StorageFault> for FeedFault {
+    fn from(fault: StorageFault) -> Self {
+        Self::Store(fault.to_string())
     }
 }

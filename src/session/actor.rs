@@ -20,9 +20,9 @@ use crate::session::effect::{Alarm, Answered, Effect, Input, Newcomer, Observed,
 use crate::session::inline_runs::InlineRuns;
 use crate::session::log::WAITING_EDITS_MAX;
 use crate::session::messages::{
-    ApplyCosts, AskCertificate, AskEntries, AskMatrix, CostsUnavailable, DriftFound, ForgetKept,
-    FromCoordinator, GetSessionStatus, Keep, KeepDone, ListenerGone, Observe, Park, ProbeRows,
-    QuantumDone, QuestionUnavailable, ReadSolution, RunQuantum, RunSetUp, SessionEnded,
+    ApplyCosts, ApplyFeed, AskCertificate, AskEntries, AskMatrix, CostsUnavailable, DriftFound,
+    ForgetKept, FromCoordinator, GetSessionStatus, Keep, KeepDone, ListenerGone, Observe, Park,
+    ProbeRows, QuantumDone, QuestionUnavailable, ReadSolution, RunQuantum, RunSetUp, SessionEnded,
     SessionGrew, SessionRests, SessionSeed, SetUpDone, SolutionUnavailable, StopSession, Subscribe,
     ToCoordinator, Verify,
 };
@@ -376,5 +376,6 @@ inputs! {
     ListenerGone: gone => Input::ListenerGone(gone.subscription, gone.cause);
     AskCertificate: asked => Input::Certificate(asked);
     FromCoordinator: news => Input::Coordinator(news);
+    ApplyFeed: apply => Input::Feed(apply);
     Park: _ => Input::Park;
 }

@@ -13,7 +13,7 @@ use crate::protocol::frame::{EndReason, FrameBody, Gap};
 use crate::runtime::event::{Event, ListenerLeft};
 use crate::runtime::storage::StorageFault;
 use crate::session::messages::{
-    AskCertificate, Challenge, CostVerdicts, CostsUnavailable, FromCoordinator, Kept,
+    ApplyFeed, AskCertificate, Challenge, CostVerdicts, CostsUnavailable, FromCoordinator, Kept,
     QuestionUnavailable, Reading, SessionEnded, SolutionUnavailable, Subscribe, ToCoordinator,
     Verification,
 };
@@ -36,6 +36,8 @@ pub enum Input {
         question: Question,
         asker: oneshot::Sender<Answered>,
     },
+    /// Changes from a feed.
+    Feed(ApplyFeed),
     /// Somebody reads `x`, when it solves this version if one is named.
     Read {
         solves: Option<SystemVersion>,

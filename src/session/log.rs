@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use crate::ids::FrameSequence;
 use crate::policy::durability::{self, AtWork, Durability, Persistence};
 use crate::policy::scheduling::QueueLength;
+use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
 use crate::protocol::status::SessionDurability;
@@ -88,6 +89,8 @@ struct Store {
     has_session: bool,
     sent: u64,
     done: u64,
+    /// The last ticket with cursors of feeds. These have to be kept even if no update was accepted.
+    cursors: u64,
     /// Bytes of the last checkpoint, of the updates after it, and of what is not done yet.
     checkpoint_bytes: u64,
     logged_bytes: u64,
@@ -129,6 +132,7 @@ impl Log {
                 has_session: false,
                 sent: 0,
                 done: 0,
+                cursors: 0,
                 checkpoint_bytes: 0,
                 logged_bytes: 0,
                 bytes_out: 0,
@@ -213,6 +217,19 @@ impl Log {
         }
         self.waiting_for_workers.tell(self.waiting_edits);
         taken
+    }
+
+    /// Those of a quantum's verdicts that belong to the batch with this number; none unless it was decided there.
+    pub fn verdicts_of<'v>(
+        &self,
+        batch: u64,
+        verdicts: &'v [CostVerdict],
+    ) -> Option<&'v [CostVerdict]> {
+        let behind = self.sent_out.checked_sub(batch)? as usize;
+        let at = self.out.len().checked_sub(behind + 1)?;
+        let before: usize = self.out[..at].iter().map(|(count, _)| count).sum();
+        // As in `take_verdicts`, an empty batch is decided even by a quantum that was not begun.
+        verdicts.get(before..).unwrap_or_default().get(..self.out[at].0)
     }
 
     /// It is decided which of the changes that were out count: answers their senders, when what they sent is kept where
@@ -338,29 +355,36 @@ impl Log {
         store.bytes_out += store.checkpoint_bytes;
         let ticket = store.next_ticket(0, now);
         store.base = Some(ticket);
+        if !record.stream.feeds.is_empty() {
+            store.cursors = ticket;
+        }
         // What is out is bounded: one checkpoint at a time, and answers wait for the rest.
         effects.push(Effect::Keep { ticket, what: Kept::Session(Box::new(record)) });
     }
 
-    /// Gives the store the updates that count since it had the whole.
+    /// Gives the store the updates that count since it had the whole, and the cursors if one has moved.
     pub fn keep_updates(
         &mut self,
         updates: Vec<UpdateRecord>,
+        cursors: Vec<FeedCursor>,
         now: Moment,
         effects: &mut Vec<Effect>,
     ) {
         const EDIT_BYTES: usize = 24;
         let store = &mut self.store;
-        if updates.is_empty() || store.base.is_none() {
+        if updates.is_empty() && cursors.is_empty() || store.base.is_none() {
             return;
         }
         let edits: usize = updates.iter().map(|update| update.delta.len().max(1)).sum();
-        store.logged_bytes += (EDIT_BYTES * (edits + updates.len())) as u64;
+        store.logged_bytes += (EDIT_BYTES * (edits + updates.len() + cursors.len())) as u64;
         let is_long = durability::wants_checkpoint(store.logged_bytes, store.checkpoint_bytes);
         // Not before the last one has been written.
         store.wants_checkpoint |= is_long && store.bytes_out == 0;
         let ticket = store.next_ticket(edits, now);
-        effects.push(Effect::Keep { ticket, what: Kept::Updates(updates) });
+        if !cursors.is_empty() {
+            store.cursors = ticket;
+        }
+        effects.push(Effect::Keep { ticket, what: Kept::Updates(updates, cursors) });
     }
 
     /// Says with which frame the session is closed, where it is to go on from the store.
@@ -497,7 +521,7 @@ impl Store {
             matches!(verdict, CostVerdict::Accepted { .. } | CostVerdict::Duplicate { .. })
         };
         match durability {
-            _ if !verdicts.iter().any(is_accepted) => Ok(None),
+            _ if !verdicts.iter().any(is_accepted) && self.cursors <= self.done => Ok(None),
             // The next ticket will be that of the whole session.
             _ if self.base.is_none() && self.is_awaited => Err(self.sent + 1),
             _ if self.base.is_none() => Ok(Some(Persistence::NotKept)),

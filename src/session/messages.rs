@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
-use crate::ids::{FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
+use crate::ids::{FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
 use crate::policy::access::{Right, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::correcting::Drift;
@@ -17,6 +17,7 @@ use crate::policy::durability::Persistence;
 use crate::policy::idempotence::AcceptedUpdates;
 use crate::policy::residuals::{Observation, ResidualHistory};
 use crate::protocol::certification::{CertificateRequest, Certification, SwarmConsensus};
+use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
 use crate::protocol::status::SessionStatus;
@@ -24,6 +25,7 @@ use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 use crate::runtime::event::ListenerLeft;
+use crate::runtime::feed_log::FeedId;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{NodeAddress, StorageFault};
 use crate::session::question::{EntriesQuestion, EntriesState, MatrixState, ProbedState, Sample};
@@ -84,6 +86,8 @@ pub struct SessionHandle {
     pub unknowns: usize,
     pub stop: Recipient<StopSession>,
     pub park: Recipient<Park>,
+    /// None if it follows no feed.
+    pub feeds: Option<watch::Receiver<FeedProgress>>,
     /// It leaves for the store without being told to. Set before anybody hears of it: the directory knows more.
     pub has_left: Arc<AtomicBool>,
 }
@@ -192,6 +196,33 @@ impl ApplyCosts {
         session.do_send(Self { changes, answer });
         answered.await.unwrap_or(Err(CostsUnavailable::Stopped))
     }
+}
+
+/// Follower → Session: the next steps of a feed. Answered as [`ApplyCosts`] is; the follower waits for that.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct ApplyFeed {
+    /// The index of the feed among those of the session.
+    pub cursor: usize,
+    pub steps: Vec<FeedStep>,
+    pub answer: oneshot::Sender<Result<CostVerdicts, CostsUnavailable>>,
+}
+
+/// From one position of a feed to the next.
+#[derive(Debug, Clone)]
+pub struct FeedStep {
+    pub previous: FeedPosition,
+    pub position: FeedPosition,
+    /// None where the feed has lost something, or its entry is damaged.
+    pub update: Option<SourcedDelta>,
+}
+
+/// Follower → Node: up to where a session has decided on the updates of its feeds.
+#[derive(Debug)]
+pub struct FeedProgress {
+    pub positions: Vec<(FeedId, FeedPosition)>,
+    /// Why the session takes no more.
+    pub stopped: Option<CostsUnavailable>,
 }
 
 /// What became of changes, in their order.
@@ -376,7 +407,8 @@ pub struct Keep {
 pub enum Kept {
     /// In the place of all before it.
     Session(Box<SessionRecord>),
-    Updates(Vec<UpdateRecord>),
+    /// With all cursors after them, if one has moved.
+    Updates(Vec<UpdateRecord>, Vec<FeedCursor>),
     /// That the session has ended with its node, in order, with this frame.
     Closing(FrameSequence),
 }

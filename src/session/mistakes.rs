@@ -76,7 +76,7 @@ impl Mistakes {
                     subscribe.from = subscribe.from.map(FrameSequence::next);
                 }
                 (
-                    Effect::Keep { ticket, what: Kept::Updates(_) },
+                    Effect::Keep { ticket, what: Kept::Updates(..) },
                     Mistake::AcknowledgesTooEarly,
                 ) => {
                     self.early.push(Input::KeepDone { ticket: *ticket, kept: Ok(()) });

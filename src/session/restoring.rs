@@ -8,8 +8,9 @@
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::durability;
 use crate::policy::idempotence::Counted;
+use crate::protocol::feeds::FeedCursor;
 use crate::protocol::record::{
-    Checkpoint, RecordFault, SessionRecord, UpdateRecord, closing_from_bytes,
+    Checkpoint, RecordFault, SessionRecord, UpdateRecord, closing_from_bytes, split_cursors,
 };
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
@@ -51,11 +52,12 @@ pub fn restore(
     kept: &KeptSession,
     now: Timestamp,
 ) -> Result<Ready, RestoreFault> {
-    let record =
+    let mut record =
         SessionRecord::from_bytes(session, &kept.session).map_err(RestoreFault::Session)?;
     let closing = kept.updates.last().and_then(|last| closing_from_bytes(session, last).ok());
     let updates = &kept.updates[..kept.updates.len() - usize::from(closing.is_some())];
-    let updates = updates_of(session, record.checkpoint.version, updates)?;
+    let updates =
+        updates_of(session, record.checkpoint.version, updates, &mut record.stream.feeds)?;
     let SessionRecord { tenant, opened_at, is_attached, options, stream, checkpoint, .. } = record;
     let Checkpoint { matrix, rhs, x, version, mut accepted } = checkpoint;
     let system = LinearSystem::new(matrix, rhs).map_err(|faults| {
@@ -100,15 +102,21 @@ pub fn restore(
     Ok(Ready { prepared, restored: Box::new(restored), checkpoint })
 }
 
-/// All updates after this version, without a gap.
+/// All updates after this version, without a gap. The `cursors` become those after the last of them.
 fn updates_of(
     session: SessionId,
     version: SystemVersion,
     records: &[Vec<u8>],
+    cursors: &mut Vec<FeedCursor>,
 ) -> Result<Vec<UpdateRecord>, RestoreFault> {
     let mut updates = Vec::new();
     let mut after = version.0;
     for (at, record) in records.iter().enumerate() {
+        let (record, moved) =
+            split_cursors(record).map_err(|fault| RestoreFault::Updates { at, fault })?;
+        if let Some(moved) = moved {
+            *cursors = moved;
+        }
         let read = UpdateRecord::from_bytes(session, record)
             .map_err(|fault| RestoreFault::Updates { at, fault })?;
         for update in read {

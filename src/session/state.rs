@@ -9,6 +9,7 @@ mod changes;
 mod checks;
 mod corrections;
 mod ending;
+mod feeds;
 mod frames;
 mod life;
 mod listeners;
@@ -44,6 +45,7 @@ use crate::session::messages::{Restored, SessionSeed, Subscribe};
 use crate::session::solve::{
     Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedDelta, Stage, WorkerFailure,
 };
+use crate::session::state::feeds::PendingFeed;
 use crate::solver::outcome::Outcome;
 use certifying::Certifying;
 use checks::Checks;
@@ -86,6 +88,7 @@ pub struct State {
     runs: RunLength,
     set_up: PendingSetUp,
     log: Log,
+    feed: PendingFeed,
     questions: PendingQuestions,
     checks: Checks,
     certifying: Option<Certifying>,
@@ -224,6 +227,7 @@ impl State {
             runs: RunLength::default(),
             set_up: PendingSetUp::None,
             log,
+            feed: PendingFeed::default(),
             questions: PendingQuestions::default(),
             checks: Checks::of(&stream, draws),
             certifying: validators.map(Certifying::by),
@@ -249,6 +253,7 @@ impl State {
         match input {
             Input::Started => self.start(),
             Input::Changes { changes, sender } => self.take_changes(changes, sender),
+            Input::Feed(apply) => self.take_feed(apply),
             Input::Question { question, asker } => self.take_question(question, asker),
             Input::Read { solves, reader } => self.take_reader(solves, reader),
             Input::QuantumDone(returned) => self.take_quantum(returned),
@@ -361,6 +366,7 @@ impl State {
         self.observe(&report, judged_by_trend);
         self.settle_questions(&mut report, is_ending);
         let mut bodies: Vec<FrameBody> = self.settle_changes(&mut report).into_iter().collect();
+        bodies.append(&mut self.feed.errors);
         for report in report.reports {
             let signal = self.signal_of(&report);
             let correction = match &report {

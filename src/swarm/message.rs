@@ -100,8 +100,13 @@ pub struct Subscription {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Question {
     Status,
+    /// The status, when the session has decided on all that its feeds hold now.
+    CatchUp,
     Residuals,
-    Read { solves: Option<SystemVersion>, indices: Option<Vec<u32>> },
+    Read {
+        solves: Option<SystemVersion>,
+        indices: Option<Vec<u32>>,
+    },
     Costs(Vec<SourcedDelta>),
     Entries(EntriesQuestion),
     Verify(Challenge),
@@ -171,6 +176,7 @@ impl Question {
             Self::Costs(_) => Right::Change,
             Self::Delete => Right::Solve,
             Self::Status
+            | Self::CatchUp
             | Self::Residuals
             | Self::Read { .. }
             | Self::Entries(_)
@@ -182,6 +188,7 @@ impl Question {
 
     fn version(&self) -> u32 {
         match self {
+            Self::CatchUp => 2,
             Self::Status
             | Self::Residuals
             | Self::Read { .. }
@@ -196,7 +203,7 @@ impl Question {
 
     fn is_short(&self) -> bool {
         match self {
-            Self::Status | Self::Delete => true,
+            Self::Status | Self::CatchUp | Self::Delete => true,
             Self::Certificate(request) => !request.include_solution,
             Self::Costs(updates) => {
                 updates.iter().map(|it| 1 + it.delta.len()).sum::<usize>() <= SHORT_ITEMS_MAX

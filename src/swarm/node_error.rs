@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::SessionId;
 use crate::policy::access::Right;
+use crate::runtime::feed_log::FeedFault;
 use crate::runtime::storage::{NodeAddress, StorageFault};
 use crate::session::messages::{
     CostsUnavailable, OpenRefused, QuestionUnavailable, SolutionUnavailable,
@@ -31,6 +32,8 @@ pub enum NodeError {
     Elsewhere { session: SessionId, owner: NodeAddress },
     #[error("the node {owner} may have the session, and cannot be reached from this one")]
     Unreachable { owner: NodeAddress },
+    #[error(transparent)]
+    Feed(#[from] FeedFault),
     /// The session itself has refused.
     #[error(transparent)]
     Unavailable(#[from] QuestionUnavailable),
@@ -68,7 +71,9 @@ impl From<NodeError> for CostsUnavailable {
             NodeError::Forbidden(right) => Self::Forbidden(right),
             NodeError::NotRestored { session, .. } => Self::Unreadable(session),
             NodeError::Elsewhere { session, owner } => Self::Elsewhere(session, owner),
-            NodeError::Store(_) | NodeError::NotForgotten { .. } => Self::StoreSilent,
+            NodeError::Store(_) | NodeError::Feed(_) | NodeError::NotForgotten { .. } => {
+                Self::StoreSilent
+            }
             NodeError::Unreachable { owner } => Self::Unreachable(owner),
             NodeError::Unavailable(QuestionUnavailable::Session(unavailable)) => unavailable,
             NodeError::Unavailable(_)

@@ -355,7 +355,8 @@ async fn a_factorisation_whose_session_is_deleted_frees_its_worker_at_once() {
     while !frames.next().await.unwrap().frames().any(|frame| is_ordered(&frame.body)) {}
     node.delete(session).await.unwrap();
     let deleted = clock.now();
-    let next = node.open(listened(250, MethodName::Direct, stream)).await.unwrap();
+    let next =
+        node.open(listened(250, MethodName::Direct, StreamOptions::default())).await.unwrap();
     assert_eq!(end_of(&read_to_end(next).await), EndReason::Converged);
     let waited = clock.now().since(deleted);
     assert!(waited < Duration::from_secs(8), "the next one waited {waited:?} for its worker");

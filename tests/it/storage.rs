@@ -1,5 +1,7 @@
 //! What every place for records promises, each by the real one; and a Redis that goes away.
 
+mod feeds;
+
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
@@ -496,6 +498,7 @@ fn a_redis_cluster_keeps_its_promises() {
     let wholes: Vec<StorageWrite> = sessions.map(|session| whole(session, 0)).collect();
     node.commit(&wholes).unwrap();
     assert_eq!(node.sessions().unwrap().len(), 49);
+    feeds::check(&node);
 }
 
 #[test]

@@ -16,9 +16,11 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
 use crate::http::access::Access;
+use crate::http::costs::feeds;
 use crate::ids::SessionId;
+use crate::node::{NodeError, Published};
 use crate::policy::durability::Persistence;
-use crate::protocol::costs::{CostAnswer, CostUpdate, ReadUpdate, Receipt, Unreadable};
+use crate::protocol::costs::{CostAnswer, CostUpdate, ReadUpdate, Receipt, Target, Unreadable};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
 use crate::session::messages::{CostVerdicts, CostsUnavailable};
@@ -40,6 +42,12 @@ const UNWATCHED_MAX: Duration = Duration::from_millis(5);
 /// What a session says of updates that it was sent.
 type Verdicts = Result<CostVerdicts, CostsUnavailable>;
 
+/// What a session or a feed says of them. A feed is queued for as a session is.
+pub enum Delivered {
+    Session(Verdicts),
+    Feed(Result<Published, NodeError>),
+}
+
 /// Updates that have no answer yet, or come after one that has none.
 #[derive(Default)]
 pub struct PendingUpdates {
@@ -47,9 +55,9 @@ pub struct PendingUpdates {
     /// Updates that came before those.
     taken: u64,
     weight: usize,
-    queues: BTreeMap<SessionId, SessionQueue>,
+    queues: BTreeMap<Target, SessionQueue>,
     /// Sessions with something to be sent and nothing out, who has waited longest first.
-    ready: VecDeque<SessionId>,
+    ready: VecDeque<Target>,
     /// Sessions with something to be sent that have not answered yet.
     behind: usize,
     /// Who was sent something last is last.
@@ -75,9 +83,9 @@ struct SessionQueue {
 
 /// What a session was sent.
 struct SentBatch {
-    session: SessionId,
+    target: Target,
     numbers: Vec<u64>,
-    verdicts: LocalBoxFuture<'static, Verdicts>,
+    verdicts: LocalBoxFuture<'static, Delivered>,
 }
 
 /// An update that has its answer, with its line.
@@ -96,12 +104,12 @@ impl PendingUpdates {
     pub fn push(&mut self, line: Option<u64>, read: ReadUpdate) {
         let number = self.taken + self.slots.len() as u64;
         let (receipt, weight, answer) = match read {
-            Ok(CostUpdate { session, delta, source, reach, receipt }) => {
+            Ok(CostUpdate { target, delta, source, reach, receipt }) => {
                 let weight = delta.len();
-                let queue = self.queues.entry(session).or_default();
+                let queue = self.queues.entry(target.clone()).or_default();
                 match (queue.updates.is_empty(), queue.is_out) {
                     (true, true) => self.behind += 1,
-                    (true, false) => self.ready.push_back(session),
+                    (true, false) => self.ready.push_back(target),
                     (false, _) => {}
                 }
                 queue.updates.push(SourcedDelta { delta, source, reach });
@@ -121,16 +129,17 @@ impl PendingUpdates {
     /// Sends what may go, by `deliver`.
     pub fn send(
         &mut self,
-        mut deliver: impl FnMut(SessionId, Vec<SourcedDelta>) -> LocalBoxFuture<'static, Verdicts>,
+        mut deliver: impl FnMut(Target, Vec<SourcedDelta>) -> LocalBoxFuture<'static, Delivered>,
     ) {
         while self.out.len() < OUT_MAX
-            && let Some(session) = self.ready.pop_front()
+            && let Some(target) = self.ready.pop_front()
         {
-            let queue = self.queues.entry(session).or_default();
+            let queue = self.queues.entry(target.clone()).or_default();
             queue.is_out = true;
             let updates = std::mem::take(&mut queue.updates);
             let numbers = std::mem::take(&mut queue.numbers);
-            self.out.push(SentBatch { session, numbers, verdicts: deliver(session, updates) });
+            let verdicts = deliver(target.clone(), updates);
+            self.out.push(SentBatch { target, numbers, verdicts });
         }
     }
 
@@ -157,14 +166,14 @@ impl PendingUpdates {
         let (mut at, mut has_answer) = (0, false);
         while at < self.out.len() {
             let is_last = at + 1 == self.out.len();
-            let SentBatch { session, verdicts, .. } = &mut self.out[at];
-            let has_more = || self.queues.get(session).is_some_and(|it| !it.updates.is_empty());
+            let SentBatch { target, verdicts, .. } = &mut self.out[at];
+            let has_more = || self.queues.get(target).is_some_and(|it| !it.updates.is_empty());
             let is_watched = watches_all || is_last || self.behind > 0 && has_more();
             match verdicts.poll_unpin(if is_watched { context } else { &mut unwatched }) {
                 Poll::Pending => at += 1,
                 Poll::Ready(verdicts) => {
-                    let SentBatch { session, numbers, .. } = self.out.remove(at);
-                    self.came_home(session, &numbers, verdicts);
+                    let SentBatch { target, numbers, .. } = self.out.remove(at);
+                    self.came_home(target, &numbers, verdicts);
                     has_answer = true;
                 }
             }
@@ -172,17 +181,29 @@ impl PendingUpdates {
         has_answer
     }
 
-    fn came_home(&mut self, session: SessionId, numbers: &[u64], verdicts: Verdicts) {
-        if let Some(queue) = self.queues.get_mut(&session) {
+    fn came_home(&mut self, target: Target, numbers: &[u64], delivered: Delivered) {
+        if let Some(queue) = self.queues.get_mut(&target) {
             queue.is_out = false;
             match queue.updates.is_empty() {
-                true => drop(self.queues.remove(&session)),
+                true => drop(self.queues.remove(&target)),
                 false => {
                     self.behind -= 1;
-                    self.ready.push_back(session);
+                    self.ready.push_back(target);
                 }
             }
         }
+        match delivered {
+            Delivered::Session(verdicts) => self.take_verdicts(numbers, verdicts),
+            Delivered::Feed(published) => {
+                for (at, number) in numbers.iter().enumerate() {
+                    let slot = &mut self.slots[(number - self.taken) as usize];
+                    slot.answer = Some(feeds::answer(&slot.receipt, at, &published));
+                }
+            }
+        }
+    }
+
+    fn take_verdicts(&mut self, numbers: &[u64], verdicts: Verdicts) {
         let unavailable = verdicts.as_ref().err().copied();
         let (verdicts, standing) = match verdicts {
             Ok(CostVerdicts { verdicts, standing }) => (verdicts, standing),
@@ -230,7 +251,7 @@ impl PendingUpdates {
     /// lasts.
     pub async fn work_in(mut self, access: &Access, patience: Duration) -> Vec<Answered> {
         loop {
-            self.send(|session, updates| deliver(access.clone(), session, updates, patience));
+            self.send(|target, updates| deliver(access.clone(), target, updates, patience));
             if self.out.is_empty() {
                 return self.take_answered();
             }
@@ -239,29 +260,43 @@ impl PendingUpdates {
     }
 }
 
-/// Has a session work updates in, and offers them again while it is full and `patience` lasts.
+/// Brings updates to their session or feed.
 pub fn deliver(
+    access: Access,
+    target: Target,
+    updates: Vec<SourcedDelta>,
+    patience: Duration,
+) -> LocalBoxFuture<'static, Delivered> {
+    match target {
+        Target::Session(session) => {
+            offer(access, session, updates, patience).map(Delivered::Session).boxed_local()
+        }
+        Target::Feed(feed) => {
+            async move { Delivered::Feed(access.node.publish(feed, updates).await) }.boxed_local()
+        }
+    }
+}
+
+/// Has a session work updates in, and offers them again while it is full and `patience` lasts.
+async fn offer(
     access: Access,
     session: SessionId,
     updates: Vec<SourcedDelta>,
     patience: Duration,
-) -> LocalBoxFuture<'static, Verdicts> {
-    let delivered = async move {
-        let (node, clock) = (&access.node, &access.clock);
-        let began = clock.now();
-        while clock.now().since(began) < patience {
-            match node.apply_costs(session, updates.clone()).await {
-                Err(CostsUnavailable::TooManyPending { .. }) => {
-                    clock.sleep(TIME_BETWEEN_OFFERS).await;
-                }
-                // It left while they were on their way to it, and is fetched for them now.
-                Err(CostsUnavailable::Parked) => {}
-                verdicts => return verdicts,
+) -> Verdicts {
+    let (node, clock) = (&access.node, &access.clock);
+    let began = clock.now();
+    while clock.now().since(began) < patience {
+        match node.apply_costs(session, updates.clone()).await {
+            Err(CostsUnavailable::TooManyPending { .. }) => {
+                clock.sleep(TIME_BETWEEN_OFFERS).await;
             }
+            // It left while they were on their way to it, and is fetched for them now.
+            Err(CostsUnavailable::Parked) => {}
+            verdicts => return verdicts,
         }
-        node.apply_costs(session, updates).await
-    };
-    delivered.boxed_local()
+    }
+    node.apply_costs(session, updates).await
 }
 
 fn answer(
@@ -320,12 +355,13 @@ mod tests {
     impl Sessions {
         fn deliver(
             &mut self,
-            session: SessionId,
+            target: Target,
             updates: &[SourcedDelta],
-        ) -> LocalBoxFuture<'static, Verdicts> {
+        ) -> LocalBoxFuture<'static, Delivered> {
+            let Target::Session(session) = target else { panic!("no feed was named") };
             let (sender, answer) = oneshot::channel();
             self.asked.push((session.bits(), updates.len(), sender));
-            answer.map(|answer| answer.expect("the test answers")).boxed_local()
+            answer.map(|answer| Delivered::Session(answer.expect("the test answers"))).boxed_local()
         }
 
         /// The oldest question of this session is answered.

@@ -198,8 +198,7 @@ impl CostLines {
         let answered = self.deliveries.take_answered();
         self.acknowledge(answered).await?;
         let access = &self.access;
-        self.deliveries
-            .send(|session, updates| deliver(access.clone(), session, updates, PATIENCE));
+        self.deliveries.send(|target, updates| deliver(access.clone(), target, updates, PATIENCE));
         Ok(self.deliveries.take_closed())
     }
 

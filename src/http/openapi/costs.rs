@@ -42,9 +42,10 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
             .parameter(
                 "query",
                 "session_id",
-                "The session of all updates; without it each names its own.",
+                "The session of all updates; without it each names its own, or a feed.",
                 session,
-            ),
+            )
+            .problems(&[ProblemKind::TooManyFeeds]),
     ]
 }
 

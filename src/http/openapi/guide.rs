@@ -11,13 +11,14 @@ macro_rules! chapters {
 }
 
 /// In the order in which they are read. The name of each file is its title, as links spell it.
-const CHAPTERS: [(&str, &str); 13] = chapters![
+const CHAPTERS: [(&str, &str); 14] = chapters![
     "solve-a-system",
     "keep-a-system-solved",
     "how-good-an-answer-is",
     "methods-and-options",
     "streams",
     "websocket",
+    "feeds",
     "single-entries",
     "checks-and-corrections",
     "restarts",

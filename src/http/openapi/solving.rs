@@ -75,6 +75,8 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
         .problems(&OF_SYSTEMS);
     let options = options(components);
     let with_options = |operation: Operation| {
+        let operation =
+            operation.problems(&[ProblemKind::TooManyFeeds, ProblemKind::StoreUnavailable]);
         options.iter().fold(operation, |operation, (name, schema)| {
             operation.parameter("query", name, "", schema.clone())
         })

@@ -36,6 +36,10 @@ impl Node {
         self.require(question.right())?;
         Ok(match question {
             Question::Status => Answer::Status(Box::new(self.status_here(session).await?)),
+            Question::CatchUp => {
+                let status = Box::pin(self.catch_up_here(session)).await?;
+                Answer::Status(Box::new(self.completed(status)))
+            }
             Question::Residuals => {
                 let handle = self.find(Right::Read, session).await?;
                 Answer::Residuals(handle.residuals.send(GetResiduals(session)).await?)

@@ -70,6 +70,7 @@ impl Node {
             return Err(refused.into());
         }
         let (is_attached, opened_at) = (listener.is_some(), relay.clock().wall());
+        let include_solution = stream.include_solution;
         let write = move || {
             let (session, options) = (SessionId::from_bits(0), engine.options().clone());
             let checkpoint = as_asked(*engine);
@@ -84,11 +85,7 @@ impl Node {
                 Ok((Answer::Session(session), call)) => {
                     relay.remember_owner(session, peer);
                     if let Some(listener) = listener {
-                        let subscription = Subscription {
-                            session,
-                            include_solution: stream.include_solution,
-                            from: None,
-                        };
+                        let subscription = Subscription { session, include_solution, from: None };
                         self.attach(Source::Peer(call), subscription, listener).await?;
                     }
                     return Ok(session);

@@ -1,6 +1,6 @@
 //! What a sender of updates is told about each: when it counts from, or why it does not.
 
-use crate::ids::{SystemVersion, UpdateKey};
+use crate::ids::{FeedPosition, SystemVersion, UpdateKey};
 use crate::policy::durability::Persistence;
 use crate::protocol::costs::Receipt;
 use crate::protocol::json::JsonObject;
@@ -14,6 +14,10 @@ pub enum CostAnswer {
     Accepted(SystemVersion, Option<Persistence>),
     /// It was accepted before, and has counted since this version.
     Duplicate(SystemVersion, Option<Persistence>),
+    /// Its feed has it at this position.
+    Published(FeedPosition, Option<Persistence>),
+    /// Its feed had it already.
+    PublishedBefore(FeedPosition, Option<Persistence>),
     /// Nothing of it was applied.
     Refused(Box<Problem>),
 }
@@ -23,7 +27,7 @@ impl CostAnswer {
     pub fn version(&self) -> Option<SystemVersion> {
         match self {
             Self::Accepted(version, _) | Self::Duplicate(version, _) => Some(*version),
-            Self::Refused(_) => None,
+            Self::Published(..) | Self::PublishedBefore(..) | Self::Refused(_) => None,
         }
     }
 }
@@ -39,8 +43,8 @@ pub struct Tally {
 impl Tally {
     pub fn count(&mut self, answer: &CostAnswer) {
         match answer {
-            CostAnswer::Accepted(..) => self.accepted += 1,
-            CostAnswer::Duplicate(..) => self.duplicates += 1,
+            CostAnswer::Accepted(..) | CostAnswer::Published(..) => self.accepted += 1,
+            CostAnswer::Duplicate(..) | CostAnswer::PublishedBefore(..) => self.duplicates += 1,
             CostAnswer::Refused(_) => self.refused += 1,
         }
     }
@@ -56,7 +60,7 @@ impl Tally {
 
 /// Appends the acknowledgement of one update; `line` is where it stood in a stream, from 1.
 pub fn write_answer(out: &mut Vec<u8>, line: Option<u64>, receipt: &Receipt, answer: &CostAnswer) {
-    let Receipt { session, key, warnings, settled, pointer: _, additions: _ } = receipt;
+    let Receipt { session, feed, key, warnings, settled, pointer: _, additions: _ } = receipt;
     let mut object = JsonObject::open(out);
     object.plain_text("type", b"cost_acknowledgement");
     if let Some(line) = line {
@@ -64,6 +68,9 @@ pub fn write_answer(out: &mut Vec<u8>, line: Option<u64>, receipt: &Receipt, ans
     }
     if let Some(session) = session {
         object.plain_text("session_id", session.hyphenated(&mut [0; 36]));
+    }
+    if let Some(feed) = feed {
+        object.text("feed", feed.as_str());
     }
     match key {
         Some(UpdateKey::Sequence(sequence)) => drop(object.integer("sequence", *sequence)),
@@ -77,6 +84,14 @@ pub fn write_answer(out: &mut Vec<u8>, line: Option<u64>, receipt: &Receipt, ans
         }
         CostAnswer::Duplicate(version, standing) => {
             object.plain_text("status", b"duplicate").integer("system_version", version.0);
+            write_standing(&mut object, *standing);
+        }
+        CostAnswer::Published(position, standing) => {
+            object.plain_text("status", b"accepted").integer("position", position.0);
+            write_standing(&mut object, *standing);
+        }
+        CostAnswer::PublishedBefore(position, standing) => {
+            object.plain_text("status", b"duplicate").integer("position", position.0);
             write_standing(&mut object, *standing);
         }
         CostAnswer::Refused(problem) => {

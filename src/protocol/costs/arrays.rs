@@ -3,7 +3,7 @@
 
 use crate::ids::{SessionId, UpdateSource};
 use crate::protocol::costs::update::Reach;
-use crate::protocol::costs::{CostUpdate, EDITS_MAX, Receipt};
+use crate::protocol::costs::{CostUpdate, EDITS_MAX, Receipt, Target};
 use crate::protocol::json::{Fault, Faults};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::solver::live::{Change, CostDelta};
@@ -53,7 +53,7 @@ impl CostUpdate {
         }
         let key = source.as_ref().map(|source| source.key.clone());
         let receipt = Receipt { key, additions, ..Receipt::default() };
-        Ok(Self { session, delta, source, reach: Reach::Owner, receipt })
+        Ok(Self { target: Target::Session(session), delta, source, reach: Reach::Owner, receipt })
     }
 }
 

@@ -1,7 +1,7 @@
 //! What is kept of an update while it is worked in, to answer it: its name, where its edits stood, what
 //! was ignored.
 
-use crate::ids::{SessionId, SystemVersion, UpdateKey};
+use crate::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
 use crate::policy::idempotence::{Forgotten, IDS_MIN, IDS_WINDOW};
 use crate::protocol::json::{Fault, Faults};
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -13,6 +13,7 @@ use crate::solver::live::{DeltaFault, DeltaMember, EditFault, VALUE_MAX};
 pub struct Receipt {
     /// `None` where the address names it, or nothing does.
     pub session: Option<SessionId>,
+    pub feed: Option<FeedName>,
     pub key: Option<UpdateKey>,
     pub warnings: Vec<Warning>,
     /// Whether the system is solved with it, where that was waited for.
@@ -48,6 +49,12 @@ impl Receipt {
     /// The problem of an update whose name another has had since `version`.
     pub fn name_taken(&self, version: SystemVersion) -> Problem {
         let expected = format!("the content of version {}, or another name", version.0);
+        self.about_name(ProblemKind::UpdateNameTaken, expected)
+    }
+
+    /// The same for an update of a feed.
+    pub fn name_taken_in_feed(&self, position: FeedPosition) -> Problem {
+        let expected = format!("the content of position {}, or another name", position.0);
         self.about_name(ProblemKind::UpdateNameTaken, expected)
     }
 

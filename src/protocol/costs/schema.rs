@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{EDITS_MAX, NAME_BYTES_MAX, UPDATES_MAX};
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::{FeedPosition, SessionId, SystemVersion};
+use crate::protocol::feeds::name_schema;
 use crate::protocol::problem::Problem;
 use crate::protocol::schema::{Components, object, or_null, reference, said, words};
 use crate::protocol::warning::Warning;
@@ -83,6 +84,7 @@ fn update() -> Value {
                 "type": ["string", "null"], "format": "uuid",
                 "description": "Where the address does not name the session.",
             },
+            "feed": said(&or_null(name_schema()), "In place of a session: all sessions that follow this feed."),
             "timestamp": {
                 "type": ["string", "number", "null"],
                 "description": "When the sender sent it: RFC 3339, or milliseconds. Beside an `update_id`, a repetition \
@@ -123,6 +125,8 @@ fn acknowledgement(components: &mut Components) -> Value {
             "type": words(["cost_acknowledgement"]),
             "line": said(&whole, "Where the update stood in a stream, from 1."),
             "session_id": components.add::<SessionId>(),
+            "feed": name_schema(),
+            "position": components.add::<FeedPosition>(),
             "sequence": whole,
             "update_id": { "type": "string" },
             "status": words(["accepted", "duplicate", "refused"]),

@@ -1,9 +1,10 @@
 //! One update of costs, from its JSON (plan 2.2) to the change that it asks for. Whether the change can
 //! be made is decided where the system is.
 
-use crate::ids::{SessionId, UpdateKey, UpdateSource};
+use crate::ids::{FeedName, SessionId, UpdateKey, UpdateSource};
 use crate::protocol::costs::edits::{Edits, ignore};
 use crate::protocol::costs::{EDITS_MAX, NAME_BYTES_MAX, ReadUpdate, Receipt, Unreadable};
+use crate::protocol::feeds::{FEED_EDITS_MAX, read_feed};
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
 use crate::protocol::options::not_acted_on;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -11,9 +12,10 @@ use crate::protocol::warning::Warning;
 use crate::solver::live::CostDelta;
 
 /// Members of an update that are read.
-pub(super) const MEMBERS: [&str; 11] = [
+pub(super) const MEMBERS: [&str; 12] = [
     "type",
     "session_id",
+    "feed",
     "timestamp",
     "delta_costs",
     "rhs_updates",
@@ -24,16 +26,24 @@ pub(super) const MEMBERS: [&str; 11] = [
     "propagation_depth",
     "computation_confidence",
 ];
-/// A change of one session's costs.
+/// A change of costs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CostUpdate {
-    pub session: SessionId,
+    pub target: Target,
     /// Additions to `b`, then settings of `b`; settings of entries of `A`.
     pub delta: CostDelta,
     /// `None` where the update is not numbered: sent twice, it counts twice.
     pub source: Option<UpdateSource>,
     pub reach: Reach,
     pub receipt: Receipt,
+}
+
+/// Whose costs an update changes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Target {
+    Session(SessionId),
+    /// Those of all sessions that follow it.
+    Feed(FeedName),
 }
 
 /// How far an update may travel.
@@ -75,6 +85,8 @@ struct Members {
     in_address: Option<SessionId>,
     named: Option<SessionId>,
     session_seen: bool,
+    feed: Option<FeedName>,
+    feed_seen: bool,
     node_seen: bool,
     edits: Edits,
     node: Option<String>,
@@ -99,6 +111,7 @@ impl Members {
                 }
             }
             "session_id" => self.read_session(reader)?,
+            "feed" => (self.feed_seen, self.feed) = (true, read_feed(reader)?),
             "delta_costs" => self.edits.read_additions(reader, &mut self.warnings)?,
             "rhs_updates" => self.edits.read_rhs_updates(reader, &mut self.warnings)?,
             "matrix_updates" => self.edits.read_matrix_updates(reader, &mut self.warnings)?,
@@ -162,7 +175,14 @@ impl Members {
                 found: found.to_owned(),
             });
         };
-        if !self.session_seen && self.in_address.is_none() {
+        let has_session = self.session_seen || self.in_address.is_some();
+        if self.feed_seen && has_session {
+            fault("/feed", "a feed or a session", "both");
+        }
+        if self.feed_seen && self.reach == Reach::ThisNode {
+            fault("/propagation_depth", "1 or more: a feed reaches all servers", "0");
+        }
+        if !self.feed_seen && !has_session {
             fault("/session_id", "the id of a session, here or in the address", "nothing");
         }
         if !self.edits.were_seen() {
@@ -176,8 +196,9 @@ impl Members {
             fault("/source_node", "who numbers its updates", "nothing");
         }
         let edits = self.edits.len();
-        if edits > EDITS_MAX {
-            fault("", &format!("at most {EDITS_MAX} edits"), &format!("{edits}"));
+        let edits_max = if self.feed_seen { FEED_EDITS_MAX } else { EDITS_MAX };
+        if edits > edits_max {
+            fault("", &format!("at most {edits_max} edits"), &format!("{edits}"));
         }
     }
 
@@ -189,14 +210,16 @@ impl Members {
         };
         let receipt = Receipt {
             session: if in_address.is_none() { named } else { None },
+            feed: self.feed.clone(),
             key: key.clone(),
             warnings: self.warnings,
             settled: None,
             pointer,
             additions: edits.additions(),
         };
-        let session = match in_address.or(named) {
-            Some(session) if faults.is_empty() => session,
+        let target = match in_address.or(named).map(Target::Session).or(self.feed.map(Target::Feed))
+        {
+            Some(target) if faults.is_empty() => target,
             _ => {
                 let problem = Problem::of_faults(ProblemKind::InvalidRequest, faults);
                 return Err(Unreadable::boxed(receipt, problem));
@@ -205,7 +228,7 @@ impl Members {
         // Numbers are in order without a clock.
         let sent_at = self.sent_at.filter(|_| matches!(key, Some(UpdateKey::Id(_))));
         let source = node.zip(key).map(|(node, key)| UpdateSource { node, key, sent_at });
-        Ok(CostUpdate { session, delta: edits.into_delta(), source, reach: self.reach, receipt })
+        Ok(CostUpdate { target, delta: edits.into_delta(), source, reach: self.reach, receipt })
     }
 }
 
@@ -286,7 +309,10 @@ mod tests {
             delta.edit_rhs(row, Change::Add(value), None);
         }
         delta.edit_entry(100, 205, Change::Set(1.51), Some(1.5));
-        assert_eq!((update.session, update.delta, update.source), (session(), delta, None));
+        assert_eq!(
+            (update.target, update.delta, update.source),
+            (Target::Session(session()), delta, None)
+        );
         assert_eq!(update.receipt.warnings, []);
     }
 

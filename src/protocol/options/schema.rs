@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::policy::verification::INTERVAL;
+use crate::protocol::feeds::{FOLLOWED_MAX, name_schema};
 use crate::protocol::schema::{Components, or_null, said};
 use crate::protocol::stream_options::{FLUSH_INTERVAL_MAX, TIME_BUDGET_MAX};
 use crate::solver::options::{MethodName, PreconditionerName, SolveOptions, Sweep};
@@ -27,6 +28,10 @@ pub fn options(components: &mut Components) -> Map<String, Value> {
             "anyOf": [number, { "type": "string", "enum": [word] }], "description": description,
         })
     };
+    let feeds = json!({
+        "type": "array", "items": name_schema(), "maxItems": FOLLOWED_MAX,
+        "description": "The feeds whose updates the session gets. They make it `live`.",
+    });
     let options = json!({
         "method": components.add::<MethodName>(),
         "preconditioner": said(
@@ -66,6 +71,7 @@ pub fn options(components: &mut Components) -> Map<String, Value> {
             FLUSH_INTERVAL_MAX,
             "Gathers frames for this long before they are written: fewer writes, later news.",
         ),
+        "feeds": feeds,
         "linger_ms": milliseconds(
             TIME_BUDGET_MAX,
             "How long a session that was opened by its listener waits for it to come back.",

@@ -51,6 +51,9 @@ pub enum ProblemKind {
     OwnerUnreachable,
     NotCertified,
     NoQuorum,
+    TooManyFeeds,
+    FeedUpdateRefused,
+    FeedGap,
     Internal,
     // Why a solve stopped; these stand in streams.
     IterationLimit,
@@ -66,7 +69,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 53] = [
+    pub const ALL: [Self; 56] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -109,6 +112,9 @@ impl ProblemKind {
         Self::OwnerUnreachable,
         Self::NotCertified,
         Self::NoQuorum,
+        Self::TooManyFeeds,
+        Self::FeedUpdateRefused,
+        Self::FeedGap,
         Self::Internal,
         Self::IterationLimit,
         Self::Breakdown,
@@ -458,6 +464,27 @@ impl ProblemKind {
                 "The server that `owner` names holds its lease, but does not answer this one. No update was applied. \
                  Try again, or at another server. If it lasts, see that the servers reach each other at the \
                  addresses in `GET /api/v1/swarm`.",
+            ),
+            Self::TooManyFeeds => (
+                "too-many-feeds",
+                409,
+                "The tenant has as many feeds as it may",
+                "Use a feed that is there. One without new updates or new sessions is forgotten after the \
+                 longest duration of a session and ten minutes.",
+            ),
+            Self::FeedUpdateRefused => (
+                "feed-update-refused",
+                422,
+                "An update of a feed does not fit this session",
+                "Nothing of the update was applied to this session, which goes on with the next one. Other \
+                 sessions decide for themselves.",
+            ),
+            Self::FeedGap => (
+                "feed-gap",
+                409,
+                "The session may have missed updates of a feed",
+                "The feed has dropped old updates before the session read them, or its store has lost some. The \
+                 session goes on with those that are there.",
             ),
             Self::Internal => (
                 "internal-error",

@@ -10,8 +10,12 @@ use std::io::{ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::Duration;
 
 use crate::ids::SessionId;
+use crate::runtime::clock::Clock;
+use crate::runtime::feed_log::FeedLog;
+use crate::runtime::storage::local_feeds::LocalFeeds;
 use crate::runtime::storage::{
     KeptSession, Storage, StorageFault, StorageWrite, TakenUp, Unkept, all_unkept,
 };
@@ -360,6 +364,11 @@ impl Storage for FolderStorage {
         });
         written.and_then(|()| std::fs::rename(&new, path)).map_err(StorageFault::new)?;
         Ok(offered)
+    }
+
+    fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
+        let journal = Self { path: self.path.join("feeds"), lock: None, lengths: BTreeMap::new() };
+        Some(Box::new(LocalFeeds::new(clock.clone(), time_to_live, Some(Box::new(journal)))))
     }
 
     fn close(&mut self) {

@@ -6,6 +6,7 @@
 //! | `weir:session:ID` | a stream: a session as a whole, and its updates since |
 //! | `weir:node:ADDRESS` | the lease of a node, which vanishes when it is not renewed |
 //! | `weir:of:ADDRESS` | a set of the sessions that a node has written; a hint, the streams decide |
+//! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
 //! | `weir:secret` | by which all servers know the links that one of them has made |
 //! | `weir:nodes` | a set of the addresses that had a lease |
 //!
@@ -15,6 +16,7 @@
 //! it.
 
 mod connection;
+mod feeds;
 mod member;
 
 use std::collections::BTreeMap;
@@ -25,6 +27,9 @@ use std::time::Duration;
 use ::redis::{Cmd, Value, cmd};
 
 use crate::ids::{PublicKey, SessionId};
+use crate::runtime::clock::Clock;
+use crate::runtime::feed_log::FeedLog;
+use crate::runtime::storage::redis::feeds::RedisFeeds;
 use crate::runtime::storage::{
     KeptSession, NodeAddress, Peer, Renewal, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
     all_unkept,
@@ -297,20 +302,6 @@ impl RedisStorage {
         }
     }
 
-    /// Waits until enough replicas have what was sent.
-    fn await_replicas(&mut self) -> Result<(), StorageFault> {
-        const PATIENCE_MS: u64 = 2_000;
-        if self.replicas == 0 {
-            return Ok(());
-        }
-        let mut wait = cmd("WAIT");
-        wait.arg(self.replicas).arg(PATIENCE_MS);
-        let found: u32 = read(self.link.ask_one(&wait)?)?;
-        let lacking =
-            || StorageFault::new(format!("{found} of {} replicas have it", self.replicas));
-        if found < self.replicas { Err(lacking()) } else { Ok(()) }
-    }
-
     /// Removes what is of no use any more. What is left where that fails costs room, until the next time.
     fn tidy(&mut self, outdated: &[Outdated], unkept: &Unkept) {
         let mut commands = vec![];
@@ -401,7 +392,7 @@ impl Storage for RedisStorage {
                 unkept.entry(session).or_insert(StorageFault::Forgotten);
             }
         }
-        self.await_replicas().map_err(all)?;
+        self.link.await_replicas(self.replicas).map_err(all)?;
         for Outdated { session, .. } in outdated.iter().filter(|it| it.has_ended) {
             // Nothing is left of it that would have to be ended.
             if unkept.get(session) == Some(&StorageFault::Forgotten) {
@@ -477,6 +468,14 @@ impl Storage for RedisStorage {
         let mut release = cmd("DEL");
         release.arg(lease_of(self.member.address));
         let _ = self.link.ask_one(&release);
+    }
+
+    fn feeds(&self, _: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
+        Some(Box::new(RedisFeeds {
+            link: self.link.another(),
+            time_to_live,
+            replicas: self.replicas,
+        }))
     }
 
     fn lease(&self) -> Option<Duration> {

@@ -75,10 +75,11 @@ impl State {
     /// Gives the store what a quantum has written down.
     pub(super) fn keep(&mut self, report: &mut QuantumReport) {
         let updates = std::mem::take(&mut report.updates);
+        let cursors = self.move_cursor(&report.verdicts);
         match report.checkpoint.take() {
             // The updates are in it.
             Some(checkpoint) => self.keep_session(*checkpoint),
-            None => self.log.keep_updates(updates, self.now, &mut self.effects),
+            None => self.log.keep_updates(updates, cursors, self.now, &mut self.effects),
         }
     }
 
@@ -90,7 +91,7 @@ impl State {
             opened_at: self.opened_at,
             is_attached: self.is_attached,
             options: options.clone(),
-            stream: self.stream,
+            stream: self.stream.clone(),
             checkpoint,
         };
         self.log.keep_session(record, self.now, &mut self.effects);

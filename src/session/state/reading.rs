@@ -204,6 +204,7 @@ impl State {
             obstacle: self.obstacle().cloned(),
             owner: None,
             outdated_ms: None,
+            feeds: self.stream.feeds.clone(),
             durability: self.log.durability().filter(|_| state != SessionState::Ended),
             sequence: self.told.sequence,
             opened_at: self.opened_at,

@@ -149,10 +149,10 @@ impl Session {
                 let (session, updates) = (record.to_bytes(), vec![]);
                 *kept = Some(KeptSession { life, session, updates, is_cut_short: false });
             }
-            (Kept::Updates(updates), Some(kept)) => {
+            (Kept::Updates(updates, _), Some(kept)) => {
                 kept.updates.push(UpdateRecord::to_bytes(id(), &updates));
             }
-            (Kept::Updates(_) | Kept::Closing(_), _) => {}
+            (Kept::Updates(..) | Kept::Closing(_), _) => {}
         }
     }
 

@@ -11,6 +11,7 @@ mod documents;
 mod drain;
 mod drift;
 mod entries;
+mod feeds;
 mod files;
 mod keeping;
 mod large_bodies;

@@ -3,6 +3,7 @@
 mod account;
 mod clients;
 mod faults;
+mod feeds;
 mod memory;
 mod moving;
 mod node;

@@ -32,6 +32,7 @@ pub struct Link {
     pub warnings: Vec<String>,
 }
 
+#[derive(Clone)]
 enum Target {
     One(Client),
     Cluster(ClusterClient),
@@ -61,6 +62,28 @@ impl Link {
             (link.target, link.open) = (Target::Cluster(client.map_err(fault)?), None);
         }
         Ok(link)
+    }
+
+    /// One more link to the same Redis. It connects when it is first asked.
+    pub fn another(&self) -> Self {
+        let (target, clock) = (self.target.clone(), self.clock.clone());
+        Self { target, open: None, was_opened: false, clock, hung: None, warnings: vec![] }
+    }
+
+    /// Waits until enough replicas have what was sent.
+    ///
+    /// # Errors
+    /// Too few have it in time.
+    pub fn await_replicas(&mut self, replicas: u32) -> Result<(), StorageFault> {
+        const PATIENCE_MS: u64 = 2_000;
+        if replicas == 0 {
+            return Ok(());
+        }
+        let mut wait = ::redis::cmd("WAIT");
+        wait.arg(replicas).arg(PATIENCE_MS);
+        let found: u32 = read(self.ask_one(&wait)?)?;
+        let lacking = || StorageFault::new(format!("{found} of {replicas} replicas have it"));
+        if found < replicas { Err(lacking()) } else { Ok(()) }
     }
 
     pub fn is_cluster(&self) -> bool {

@@ -1,0 +1,98 @@
+//! Brings a session the updates of its feeds, one batch at a time.
+
+use std::sync::Arc;
+
+use actix::Recipient;
+use futures_util::future::select_all;
+use tokio::sync::{oneshot, watch};
+
+use crate::node::feeds::hub::{FeedHub, SLOW_INTERVAL, Tail};
+use crate::runtime::feed_log::FeedId;
+use crate::runtime::tasks::first_of;
+use crate::session::messages::{ApplyFeed, CostsUnavailable, FeedProgress, SessionSeed};
+
+/// The task that reads the feeds of one session.
+pub struct Follower {
+    hub: Arc<FeedHub>,
+    progress: watch::Sender<FeedProgress>,
+}
+
+impl Follower {
+    /// A follower and its progress; none for a session without feeds.
+    pub fn of(
+        seed: &SessionSeed,
+        hub: &Arc<FeedHub>,
+    ) -> Option<(Self, watch::Receiver<FeedProgress>)> {
+        if seed.stream.feeds.is_empty() {
+            return None;
+        }
+        let positions = seed.stream.feeds.iter().map(|cursor| {
+            (FeedId { tenant: seed.tenant.clone(), name: cursor.feed.clone() }, cursor.position)
+        });
+        let (progress, watched) =
+            watch::channel(FeedProgress { positions: positions.collect(), stopped: None });
+        Some((Self { hub: Arc::clone(hub), progress }, watched))
+    }
+
+    /// Runs until the session takes no more changes, or nobody holds its progress.
+    pub async fn run(self, session: Recipient<ApplyFeed>) {
+        let followed = async {
+            let stopped = self.follow(&session).await;
+            self.progress.send_modify(|progress| progress.stopped = Some(stopped));
+        };
+        first_of(self.progress.closed(), followed).await;
+    }
+
+    async fn follow(&self, session: &Recipient<ApplyFeed>) -> CostsUnavailable {
+        let positions = self.progress.borrow().positions.clone();
+        let mut tails: Vec<_> =
+            positions.iter().map(|(feed, at)| self.hub.follow(feed, *at)).collect();
+        loop {
+            let mut is_idle = true;
+            for (cursor, tail) in tails.iter_mut().enumerate() {
+                match self.advance(cursor, tail, session).await {
+                    Ok(was_at_head) => is_idle &= was_at_head,
+                    Err(
+                        CostsUnavailable::TooManyPending { .. } | CostsUnavailable::StoreSilent,
+                    ) => {
+                        is_idle = false;
+                        self.hub.environment.clock.sleep(SLOW_INTERVAL).await;
+                    }
+                    Err(stopped) => return stopped,
+                }
+            }
+            if is_idle
+                && select_all(tails.iter_mut().map(|it| Box::pin(it.changed()))).await.0.is_err()
+            {
+                return CostsUnavailable::Stopped;
+            }
+        }
+    }
+
+    /// Has the session decide on the next steps of one feed. Tells whether there were none.
+    async fn advance(
+        &self,
+        cursor: usize,
+        tail: &mut watch::Receiver<Tail>,
+        session: &Recipient<ApplyFeed>,
+    ) -> Result<bool, CostsUnavailable> {
+        let (feed, position) = self.progress.borrow().positions[cursor].clone();
+        let held = tail.borrow_and_update().after(position);
+        let steps = match held {
+            Some(steps) => steps,
+            None => {
+                self.hub.read(&feed, position).await.map_err(|_| CostsUnavailable::StoreSilent)?
+            }
+        };
+        let Some(end) = steps.last().map(|step| step.position) else { return Ok(true) };
+        let (answer, answered) = oneshot::channel();
+        session.do_send(ApplyFeed { cursor, steps, answer });
+        match answered.await.unwrap_or(Err(CostsUnavailable::Stopped)) {
+            // What is not kept counts here all the same. The next owner would read it again.
+            Ok(_) | Err(CostsUnavailable::Unsettled) => {}
+            Err(unavailable) => return Err(unavailable),
+        }
+        self.progress.send_modify(|progress| progress.positions[cursor].1 = end);
+        Ok(false)
+    }
+}

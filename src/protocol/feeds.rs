@@ -1,0 +1,76 @@
+//! Feeds as clients name them, and how far a session has read one. The log of a feed is `runtime::feed_log`'s.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use crate::ids::{FeedName, FeedPosition};
+use crate::protocol::json::{JsonReader, Malformed};
+
+/// Most feeds that one session follows.
+pub const FOLLOWED_MAX: usize = 8;
+/// Most edits of an update of a feed: about 1 MB in its log.
+pub const FEED_EDITS_MAX: usize = 1 << 15;
+
+/// How far a session has read a feed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FeedCursor {
+    pub feed: FeedName,
+    pub position: FeedPosition,
+    /// Updates of the feed that the session has refused.
+    pub refused: u64,
+    /// How often updates may have been lost before the session read them.
+    pub gaps: u64,
+}
+
+/// Reads the name that is next; none, and a fault, if it is no name of a feed.
+///
+/// # Errors
+/// The text is no JSON.
+pub fn read_feed(reader: &mut JsonReader<'_>) -> Result<Option<FeedName>, Malformed> {
+    let found = reader.describe()?;
+    let Some(text) = reader.string("the name of a feed")? else { return Ok(None) };
+    let name = FeedName::new(&text);
+    if name.is_none() {
+        let most = FeedName::BYTES_MAX;
+        reader
+            .fault(format!("a name of 1 to {most} ASCII letters, digits, `_`, `-` or `.`"), found);
+    }
+    Ok(name)
+}
+
+/// Reads the option `feeds`, each name once. In an address each parameter adds one name; an array in a body replaces
+/// them. The node sets the positions.
+///
+/// # Errors
+/// The text is no JSON.
+pub fn read_feeds(
+    reader: &mut JsonReader<'_>,
+    cursors: &mut Vec<FeedCursor>,
+) -> Result<(), Malformed> {
+    let is_in_address = reader.pointer().starts_with('?');
+    if !is_in_address {
+        cursors.clear();
+    }
+    let mut add = |reader: &mut JsonReader<'_>| {
+        match read_feed(reader)?.filter(|feed| cursors.iter().all(|it| it.feed != *feed)) {
+            None => {}
+            Some(_) if cursors.len() == FOLLOWED_MAX => {
+                reader.fault(format!("at most {FOLLOWED_MAX} feeds"), "one more")
+            }
+            Some(feed) => {
+                cursors.push(FeedCursor { feed, position: FeedPosition(0), refused: 0, gaps: 0 })
+            }
+        }
+        Ok(())
+    };
+    match is_in_address {
+        true => add(reader),
+        false => reader.array("an array of names of feeds", |reader, _| add(reader)).map(drop),
+    }
+}
+
+/// The schema of a feed's name.
+pub fn name_schema() -> Value {
+    json!({ "type": "string", "pattern": "^[A-Za-z0-9_.-]+$", "maxLength": FeedName::BYTES_MAX })
+}

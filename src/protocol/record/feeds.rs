@@ -1,0 +1,45 @@
+//! Records that feeds need: an entry of a feed, and updates of a session together with its cursors.
+
+use serde_bytes::Bytes;
+
+use super::{RecordFault, UpdateRecord, UpdateText, opened, sealed};
+use crate::ids::{SystemVersion, UpdateSource};
+use crate::protocol::feeds::FeedCursor;
+use crate::solver::live::CostDelta;
+
+const FEED_UPDATE: u8 = b'f';
+const WITH_CURSORS: u8 = b'p';
+
+/// An update as a feed holds it. O(edits).
+pub fn feed_update_to_bytes(delta: &CostDelta, source: Option<&UpdateSource>) -> Vec<u8> {
+    let update =
+        UpdateRecord { delta: delta.clone(), source: source.cloned(), version: SystemVersion(0) };
+    sealed(FEED_UPDATE, &UpdateText::of(&update), 12 * delta.len())
+}
+
+/// Reads what [`feed_update_to_bytes`] wrote. O(edits).
+///
+/// # Errors
+/// See [`RecordFault`].
+pub fn feed_update_from_bytes(
+    bytes: &[u8],
+) -> Result<(CostDelta, Option<UpdateSource>), RecordFault> {
+    let update = opened::<UpdateText>(FEED_UPDATE, bytes)?.read()?;
+    Ok((update.delta, update.source))
+}
+
+/// One record of a record of updates and the cursors after them. O(bytes).
+pub fn with_cursors(updates: &[u8], cursors: &[FeedCursor]) -> Vec<u8> {
+    sealed(WITH_CURSORS, &(Bytes::new(updates), cursors), updates.len() + 128)
+}
+
+/// Takes apart what [`with_cursors`] wrote. A record of another kind comes back as it is. O(bytes).
+///
+/// # Errors
+/// See [`RecordFault`].
+pub fn split_cursors(record: &[u8]) -> Result<(&[u8], Option<Vec<FeedCursor>>), RecordFault> {
+    if record.get(1) != Some(&WITH_CURSORS) {
+        return Ok((record, None));
+    }
+    opened(WITH_CURSORS, record).map(|(updates, cursors)| (updates, Some(cursors)))
+}
