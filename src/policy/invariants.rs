@@ -114,7 +114,7 @@ impl Invariant {
                 "What is decided was proposed by a node, and its payload is held by enough honest ones."
             }
             Self::QuorumsAreWhole => {
-                "A certificate has more than two thirds of the signatures, all of one height, round and value."
+                "More than two thirds of the validators have signed the statement of a certificate, each once."
             }
             Self::VotesAreNotTakenBack => {
                 "An honest node never signs two votes for one height, round and step, also across a restart."
@@ -122,7 +122,9 @@ impl Invariant {
             Self::DecisionsGoOn => {
                 "When faults have ended and enough honest nodes are connected, all of them decide again."
             }
-            Self::ReplicasAreEqual => "At rest all replicas of a session hold the same system.",
+            Self::ReplicasAreEqual => {
+                "The witnesses of an honest owner hold the system that was sent and changed, to the bit."
+            }
             Self::SolutionsAreRight => {
                 "At rest x is the solution of the system that was sent and changed, within what its bound says."
             }
@@ -133,7 +135,8 @@ impl Invariant {
                 "No state is announced as solved that lacks an update which was acknowledged before it."
             }
             Self::LiarsCertifyNothing => {
-                "Lying nodes alone can neither make nor prevent a certificate of a state."
+                "Liars get no false claim and no second system certified, and no honest node blamed; \
+                 lying witnesses prevent no certificate."
             }
             Self::SessionsHaveOneOwner => {
                 "No two nodes hold a valid token for one session, and a stale one writes nothing."

@@ -17,6 +17,8 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::session::messages::OpenRefused;
 use crate::session::opening::PreparedSession;
+use crate::simulation::audit::Audit;
+use crate::simulation::certificates::CertificateAsker;
 use crate::simulation::chronicle::{Operation, Party};
 use crate::simulation::costs::CostSender;
 use crate::simulation::findings::Fault;
@@ -44,6 +46,8 @@ pub struct Client {
     pub trace: Trace,
     pub machines: Machines,
     pub findings: SharedFindings,
+    /// Where the nodes are validators.
+    pub audit: Option<Audit>,
     /// When it asked for the session of which it has read nothing yet.
     pub asked: Option<Moment>,
     /// It was told that something is wrong with its session, as far as anything was.
@@ -141,6 +145,7 @@ impl Client {
             return self.listen(process, session, frames, &known, None).await;
         };
         let sender = CostSender {
+            certificates: self.certificate_asker(session, &known),
             who: format!("{}/costs", self.who),
             name: self.plan.name.clone(),
             draws: self.cost_draws.clone(),
@@ -167,6 +172,26 @@ impl Client {
         let concluded = comes_back.then_some(&*concluded);
         let listening = self.listen(process, session, frames, &known, concluded);
         join(listening, sending).await.0
+    }
+
+    fn certificate_asker(
+        &self,
+        session: SessionId,
+        first: &KnownSystem,
+    ) -> Option<CertificateAsker> {
+        let (audit, who) = (self.audit.clone()?, format!("{}/certificates", self.who));
+        audit.open_account(&who, session, first.clone());
+        let (machines, clock, trace) =
+            (self.machines.clone(), self.clock.clone(), self.trace.clone());
+        Some(CertificateAsker {
+            who,
+            session,
+            audit,
+            machines,
+            clock,
+            trace,
+            findings: Rc::clone(&self.findings),
+        })
     }
 
     /// Reads until the end, over as many connections as it takes. `concluded` tells a client that comes back

@@ -17,6 +17,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::session::messages::{CostVerdicts, CostsUnavailable};
 use crate::session::solve::{CostVerdict, SourcedDelta};
+use crate::simulation::certificates::CertificateAsker;
 use crate::simulation::chronicle::Party;
 use crate::simulation::findings::Fault;
 use crate::simulation::findings::SharedFindings;
@@ -51,6 +52,8 @@ pub struct CostSender {
     /// The latest life in which the session was seen: nothing may be called kept in an earlier one any more.
     pub kept_in: u64,
     pub findings: SharedFindings,
+    /// Where the nodes are validators.
+    pub certificates: Option<CertificateAsker>,
 }
 
 /// An update that was sent.
@@ -89,6 +92,9 @@ impl CostSender {
         for at in 0..plan.updates as usize {
             let delta = self.draw(plan);
             self.known.change(&delta);
+            if let Some(asker) = &self.certificates {
+                asker.audit.account(self.session, |account| account.send(&delta));
+            }
             self.sent.push(Sent { delta, confirmed_in: None, is_kept: false });
             match self.deliver(at).await {
                 Ok(()) => {}
@@ -96,6 +102,7 @@ impl CostSender {
                 Err(Unanswered::Gone) => self.note(at, "not taken: the session is gone"),
                 Err(Unanswered::Refused(why)) => self.note(at, &why),
             }
+            self.certificates.iter().for_each(|asker| asker.ask_after(at));
             let is_nth = |every: u32| every > 0 && (at + 1).is_multiple_of(every as usize);
             if is_nth(plan.contradicted_every) {
                 self.contradict().await;
@@ -111,6 +118,9 @@ impl CostSender {
         }
         if self.returns_after.is_some() {
             self.conclude().await;
+        }
+        if let Some(asker) = &self.certificates {
+            asker.conclude().await;
         }
     }
 
@@ -281,6 +291,14 @@ impl CostSender {
             matches!(verdict, CostVerdict::Accepted { .. } | CostVerdict::Duplicate { .. })
         });
         self.sent[at].is_kept = counts && told.standing == Some(Persistence::Kept);
+        if let Some(asker) = &self.certificates
+            && let [
+                CostVerdict::Accepted { system_version }
+                | CostVerdict::Duplicate { system_version },
+            ] = told.verdicts[..]
+        {
+            asker.audit.account(self.session, |account| account.count(at, system_version));
+        }
     }
 
     /// Whether nobody is left who knew what was called kept.

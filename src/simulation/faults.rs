@@ -83,10 +83,42 @@ pub enum FaultKind {
     LostAnswers,
     /// It reads what other nodes send at 6 kB a second.
     SlowPeer,
+    /// As a witness it refutes what is true, and confirms what is false.
+    FalseVerdict,
+    /// As a witness it votes with a signature that is none.
+    FalseSignature,
+    /// As a witness it passes off another liar's vote as its own, or else the owner's.
+    StolenVote,
+    /// As a witness it votes on another system than it was asked about.
+    StrayVote,
+    /// As a witness it withholds its votes, and keeps its connections.
+    Silence,
+    /// As an owner it proposes an `x` that does not meet its claim.
+    FalseSolution,
+    /// As an owner it gives some witnesses another system for the same version.
+    SplitSystems,
+    /// As an owner it proposes another system for the version that a witness has signed last, and again after a restart.
+    SecondSystem,
+    /// It proposes a version of an earlier life to witnesses that have signed in a later one.
+    EarlierLife,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 22] = [
+    /// What a validator does on purpose.
+    pub const LIES: [Self; 9] = [
+        Self::FalseVerdict,
+        Self::FalseSignature,
+        Self::StolenVote,
+        Self::StrayVote,
+        Self::Silence,
+        Self::FalseSolution,
+        Self::SplitSystems,
+        Self::SecondSystem,
+        Self::EarlierLife,
+    ];
+
+    /// All other kinds.
+    const ACCIDENTS: [Self; 22] = [
         Self::Crash,
         Self::Restart,
         Self::Freeze,
@@ -117,7 +149,11 @@ impl FaultKind {
             true => has_store && nodes > 1,
             false => has_store || !kind.is_of_store(),
         };
-        Self::ALL.into_iter().filter(is_possible)
+        Self::ACCIDENTS.into_iter().filter(is_possible)
+    }
+
+    pub fn is_lie(self) -> bool {
+        Self::LIES.contains(&self)
     }
 
     pub fn is_of_store(self) -> bool {
@@ -166,6 +202,15 @@ impl FaultKind {
             Self::OneWayCut => "one_way_cut",
             Self::LostAnswers => "lost_answers",
             Self::SlowPeer => "slow_peer",
+            Self::FalseVerdict => "false_verdict",
+            Self::FalseSignature => "false_signature",
+            Self::StolenVote => "stolen_vote",
+            Self::StrayVote => "stray_vote",
+            Self::Silence => "silence",
+            Self::FalseSolution => "false_solution",
+            Self::SplitSystems => "split_systems",
+            Self::SecondSystem => "second_system",
+            Self::EarlierLife => "earlier_life",
         }
     }
 }
@@ -190,10 +235,14 @@ pub struct DrawnFaults {
 }
 
 impl DrawnFaults {
-    /// The faults of one world, in the order of their beginnings.
-    pub fn draw(self, nodes: u16, has_store: bool, draws: &mut ChaCha8Rng) -> Vec<NodeFault> {
-        let possible: Vec<FaultKind> = FaultKind::possible(nodes, has_store).collect();
-        let mut kinds = possible.clone();
+    /// Faults of the first so many `nodes`, in the order of their beginnings.
+    pub fn draw(
+        self,
+        nodes: u16,
+        possible: &[FaultKind],
+        draws: &mut ChaCha8Rng,
+    ) -> Vec<NodeFault> {
+        let mut kinds = possible.to_vec();
         kinds.retain(|_| draws.random_bool(0.5));
         if kinds.is_empty() {
             kinds.push(possible[draws.random_range(0..possible.len())]);

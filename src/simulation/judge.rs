@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use crate::policy::invariants::Invariant;
+use crate::protocol::certificate::Digest;
 use crate::protocol::frame::{EndReason, Frame, FrameBody};
+use crate::protocol::keys::Hex;
 use crate::session::messages::SolutionState;
 use crate::simulation::findings::Fault;
 use crate::solver::accuracy::{BoundKind, StatedBound};
@@ -69,6 +71,24 @@ impl KnownSystem {
             terms[row] = terms[row].abs() + (value * x[col]).abs();
         }
         (norm(&self.residual_rows(x)), 32.0 * f64::EPSILON * norm(&terms))
+    }
+
+    /// Lower bounds of `‖b − A x‖₂` and of its ratio to `‖b‖₂`.
+    pub fn least_residuals(&self, x: &[f64]) -> [f64; 2] {
+        let ((found, rounding), scale) = (self.residual(x), norm(&self.rhs));
+        [found - rounding, (found - rounding) / if scale == 0.0 { 1.0 } else { scale }]
+    }
+
+    /// Of `A` and `b`, as certificates name them.
+    pub fn digests(&self) -> [Digest; 2] {
+        let mut hasher = blake3::Hasher::new();
+        for (&(row, col), value) in self.entries.iter().filter(|(_, value)| **value != 0.0) {
+            hasher
+                .update(&(row as u32).to_le_bytes())
+                .update(&(col as u32).to_le_bytes())
+                .update(&value.to_le_bytes());
+        }
+        [Hex(hasher.finalize().into()), digest_of(&self.rhs)]
     }
 
     /// What [`judge`](Self::judge) looks at.
@@ -160,6 +180,12 @@ pub fn accusation(frame: &Frame) -> Option<String> {
 /// Whether a frame says that something is wrong with a session, whatever it is taken for.
 pub fn is_warned(frame: &Frame) -> bool {
     accusation(frame).is_some() || matches!(frame.body, FrameBody::Correction(_))
+}
+
+/// Of a vector, as certificates name it.
+pub fn digest_of(values: &[f64]) -> Digest {
+    let bytes: Vec<_> = values.iter().map(|value| (value + 0.0).to_le_bytes()).collect();
+    Hex(blake3::hash(bytes.as_flattened()).into())
 }
 
 fn norm(values: &[f64]) -> f64 {

@@ -37,6 +37,7 @@ use crate::simulation::phase::{Phase, Phases};
 use crate::simulation::session_plan::FaultPlan;
 use crate::simulation::store::Store;
 use crate::simulation::trace::Trace;
+use crate::simulation::validators::WorldValidators;
 
 /// A machine with one node at a time; clones are the same one.
 #[derive(Clone)]
@@ -51,6 +52,7 @@ struct Inner {
     is_alone: bool,
     link: Link,
     network: Network,
+    validators: Option<Rc<WorldValidators>>,
     running: Watched<Option<Process>>,
     starts: RefCell<u64>,
     phases: Arc<Mutex<Phases>>,
@@ -84,6 +86,7 @@ pub struct Parts {
     pub trace: Trace,
     pub store: Option<Store>,
     pub network: Network,
+    pub validators: Option<Rc<WorldValidators>>,
     pub mishaps: Arc<PlannedMishaps>,
     /// Whether it is the only one of its world.
     pub is_alone: bool,
@@ -116,9 +119,13 @@ impl Process {
     }
 
     /// Serves other nodes from now on.
-    fn listen(&self) {
+    fn listen(&self, machine: &Machine) {
         let (Some(port), node) = (self.port.clone(), self.node.clone()) else { return };
-        let listening = port.listen(move |stream, dialer| {
+        let (validators, id) = (machine.0.validators.clone(), machine.0.environment.node);
+        let listening = port.listen(move |mut stream, dialer| {
+            if let Some(validators) = &validators {
+                stream = validators.liars.wrap(id, None, stream);
+            }
             let node = node.clone();
             actix_rt::spawn(async move { node.serve_link(stream, dialer).await });
         });
@@ -152,7 +159,8 @@ impl EventSink for Ear {
 impl Machine {
     /// Starts the first node.
     pub fn start(parts: Parts) -> Self {
-        let Parts { config, environment, trace, store, network, mishaps, is_alone } = parts;
+        let Parts { config, environment, trace, store, network, validators, mishaps, is_alone } =
+            parts;
         let link = Link::new(environment.clock.clone());
         let machine = Self(Rc::new(Inner {
             config,
@@ -163,6 +171,7 @@ impl Machine {
             is_alone,
             link,
             network,
+            validators,
             running: Watched::default(),
             starts: RefCell::default(),
             phases: Arc::default(),
@@ -171,7 +180,7 @@ impl Machine {
             frozen_until: Cell::default(),
         }));
         let first = machine.boot();
-        first.listen();
+        first.listen(&machine);
         machine.0.running.replace(Some(first));
         machine
     }
@@ -192,12 +201,17 @@ impl Machine {
         let mounted = store.as_ref().map(|store| store.mount(environment.node));
         let key = mounted.as_ref().filter(|_| !self.0.is_alone).map(|mounted| mounted.key());
         let port = key.map(|key| self.0.network.plug(environment.node, key));
-        let environment = Environment {
+        let mut environment = Environment {
             links: port.clone().map(|port| Arc::new(port) as Arc<dyn Links>),
             entropy: environment.entropy.clone().of_life(number),
             recorder: Recorder::new(environment.node, environment.clock.clone(), ear),
             ..environment.clone()
         };
+        if let Some(validators) = &self.0.validators {
+            environment.keys = Some(validators.keys(environment.node, &is_alive));
+            environment.links =
+                environment.links.map(|links| validators.liars.links(environment.node, links));
+        }
         let storage = mounted.map(|mounted| Box::new(mounted) as Box<dyn Storage>);
         let tasks = Rc::new(RefCell::new(LocalSet::new()));
         let node = {

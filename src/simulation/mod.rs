@@ -1,6 +1,8 @@
 //! The same actors under virtual time: a scenario and a seed go in, a trace comes out, the same bytes
 //! every time.
 
+mod audit;
+mod certificates;
 pub mod chronicle;
 mod client;
 mod costs;
@@ -10,6 +12,7 @@ pub mod findings;
 mod frame_line;
 pub mod judge;
 mod leftovers;
+mod liars;
 mod link;
 pub mod machine;
 mod machines;
@@ -25,4 +28,5 @@ mod store;
 pub mod system_plan;
 pub mod trace;
 mod unnamed;
+mod validators;
 pub mod world;

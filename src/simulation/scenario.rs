@@ -33,6 +33,9 @@ pub struct Scenario {
     /// The seed decides how many nodes there are, from `nodes` up to this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes_at_most: Option<u16>,
+    /// The nodes are validators. Live sessions are `swarm_enabled`, and their clients ask for certificates.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub validators: bool,
     /// What each of them is.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "beside_default")]
     pub node: NodePlan,
@@ -47,6 +50,9 @@ pub struct Scenario {
     /// And what else, drawn from the seed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drawn_faults: Option<DrawnFaults>,
+    /// Lies that are drawn from the seed. The first nodes tell them: as many as are fewer than a third.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drawn_lies: Option<DrawnFaults>,
     /// What happens in it, or does not. The world lasts until that is known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Vec<Expectation>,
@@ -227,14 +233,25 @@ impl Scenario {
         let nodes = entropy.stream("nodes").random_range(self.nodes..=self.nodes_max());
         let mut faults = self.faults.clone();
         if let Some(drawn) = self.drawn_faults {
+            let possible: Vec<_> = FaultKind::possible(nodes, self.node.store.is_some()).collect();
+            faults.extend(drawn.draw(nodes, &possible, &mut entropy.stream("faults")));
+        }
+        if let Some(drawn) = self.drawn_lies {
             faults.extend(drawn.draw(
-                nodes,
-                self.node.store.is_some(),
-                &mut entropy.stream("faults"),
+                (nodes - 1) / 3,
+                &FaultKind::LIES,
+                &mut entropy.stream("lies"),
             ));
         }
         faults.sort_by_key(|fault| (fault.at, fault.kind));
-        Self { nodes, nodes_at_most: None, faults, drawn_faults: None, ..self.clone() }
+        Self {
+            nodes,
+            nodes_at_most: None,
+            faults,
+            drawn_faults: None,
+            drawn_lies: None,
+            ..self.clone()
+        }
     }
 
     fn nodes_max(&self) -> u16 {
@@ -247,7 +264,8 @@ impl Scenario {
         let drawn = self
             .drawn_faults
             .map(|_| FaultKind::possible(self.nodes_max(), self.node.store.is_some()));
-        planned.chain(drawn.into_iter().flatten()).collect()
+        let lies = self.drawn_lies.iter().flat_map(|_| FaultKind::LIES);
+        planned.chain(drawn.into_iter().flatten()).chain(lies).collect()
     }
 
     fn check(&self) -> Result<(), ScenarioError> {
@@ -282,10 +300,15 @@ impl Scenario {
             return Err(ScenarioError::Latency);
         }
         self.faults.iter().try_for_each(|fault| self.check_fault(fault))?;
-        if let Some(DrawnFaults { at_most: found, .. }) = self.drawn_faults
-            && !(1..=DRAWN_MAX).contains(&found)
+        self.check_validators()?;
+        for (member, drawn) in
+            [("drawn_faults", self.drawn_faults), ("drawn_lies", self.drawn_lies)]
         {
-            return Err(ScenarioError::DrawnFaults { found, limit: DRAWN_MAX });
+            if let Some(DrawnFaults { at_most: found, .. }) = drawn
+                && !(1..=DRAWN_MAX).contains(&found)
+            {
+                return Err(ScenarioError::DrawnFaults { member, found, limit: DRAWN_MAX });
+            }
         }
         let mut names = BTreeSet::new();
         for session in &self.sessions {
@@ -297,6 +320,22 @@ impl Scenario {
             session.check_client()?;
         }
         Ok(())
+    }
+
+    fn check_validators(&self) -> Result<(), ScenarioError> {
+        if self.fault_kinds().into_iter().any(FaultKind::is_lie)
+            && !(self.validators && self.nodes >= 4)
+        {
+            return Err(ScenarioError::Lies);
+        }
+        if self.validators && (self.nodes == 1 || self.node.store.is_none()) {
+            return Err(ScenarioError::Validators);
+        }
+        match self.sessions.iter().find(|session| self.validators && !session.has_known_versions())
+        {
+            Some(session) => Err(ScenarioError::UnknownVersions { session: session.name.clone() }),
+            None => Ok(()),
+        }
     }
 
     fn check_fault(&self, fault: &NodeFault) -> Result<(), ScenarioError> {

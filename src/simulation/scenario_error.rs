@@ -32,8 +32,16 @@ pub enum ScenarioError {
     NodesAtMost { found: u16, least: u16, limit: u16 },
     #[error("session `{session}`: other nodes and unnamed updates need client.returns_after")]
     NoReturn { session: String },
-    #[error("drawn_faults.at_most must be 1 to {limit}, found {found}")]
-    DrawnFaults { found: u32, limit: u32 },
+    #[error("{member}.at_most must be 1 to {limit}, found {found}")]
+    DrawnFaults { member: &'static str, found: u32, limit: u32 },
+    #[error("`validators` takes several nodes and a `store`")]
+    Validators,
+    #[error("lies take `validators: true` and at least 4 nodes")]
+    Lies,
+    #[error(
+        "session `{session}`: with `validators` it needs client.returns_after, and neither unnamed updates nor memory_faults"
+    )]
+    UnknownVersions { session: String },
     #[error("link.latency_min is longer than link.latency_max")]
     Latency,
     #[error("session `{session}`: {fault}")]

@@ -205,6 +205,15 @@ impl SessionPlan {
         }
     }
 
+    /// Whether its client learns what has made each version of the system.
+    pub(super) fn has_known_versions(&self) -> bool {
+        self.costs.is_none_or(|costs| {
+            costs.unnamed_every == 0
+                && self.memory_faults.is_empty()
+                && self.client.returns_after.is_some()
+        })
+    }
+
     pub(super) fn check_costs(&self) -> Result<(), ScenarioError> {
         let Some(costs) = self.costs else { return Ok(()) };
         let fault = |member, expected| {

@@ -14,6 +14,7 @@ use crate::ids::NodeId;
 use crate::node::Node;
 use crate::policy::durability::Durability;
 use crate::policy::invariants::Invariant;
+use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
@@ -41,6 +42,7 @@ use crate::simulation::session_plan::SessionPlan;
 use crate::simulation::store::Store;
 use crate::simulation::system_plan::SystemError;
 use crate::simulation::trace::{Line, Story, Trace};
+use crate::simulation::validators::WorldValidators;
 use crate::solver::analysis::Analysis;
 use crate::solver::options::SolveOptions;
 use crate::solver::system::LinearSystem;
@@ -180,13 +182,14 @@ struct Source {
     system: LinearSystem,
     analysis: Analysis,
     options: SolveOptions,
+    stream: StreamOptions,
 }
 
 impl Source {
     fn prepare(&self) -> Result<PreparedSession, Refused> {
-        let Self { plan, system, analysis, options } = self;
+        let Self { system, analysis, options, stream, .. } = self;
         let (system, analysis, options) = (system.clone(), analysis.clone(), options.clone());
-        PreparedSession::of(system, analysis, None, options, plan.stream_options())
+        PreparedSession::of(system, analysis, None, options, stream.clone())
     }
 }
 
@@ -203,7 +206,9 @@ fn build_engines(scenario: &Scenario, seed: u64) -> Result<Vec<Source>, WorldErr
             .map_err(|fault| WorldError::System { session: session(), fault })?;
         let analysis = Analysis::of(&system);
         let options = plan.solve_options()?;
-        let source = Source { plan: plan.clone(), system, analysis, options };
+        let mut stream = plan.stream_options();
+        stream.swarm_enabled = scenario.validators && stream.live;
+        let source = Source { plan: plan.clone(), system, analysis, options, stream };
         source.prepare().map_err(|refusal| WorldError::Refused { session: session(), refusal })?;
         sources.push(source);
     }
@@ -217,11 +222,21 @@ struct World {
     mistake: Option<Mistake>,
     trace: Trace,
     timeline: Timeline,
+    validators: Option<Rc<WorldValidators>>,
 }
 
 impl World {
     fn new(scenario: &Scenario, seed: u64, mistake: Option<Mistake>, trace: Trace) -> Self {
-        Self { scenario: scenario.drawn(seed), seed, mistake, trace, timeline: Timeline::default() }
+        let (scenario, timeline) = (scenario.drawn(seed), Timeline::default());
+        let validators = scenario.validators.then(|| {
+            Rc::new(WorldValidators::new(
+                &scenario,
+                seed,
+                Clock::scenario(&timeline, EPOCH),
+                trace.clone(),
+            ))
+        });
+        Self { scenario, seed, mistake, trace, timeline, validators }
     }
 
     /// Lets virtual time pass until `life` is over.
@@ -248,6 +263,7 @@ impl World {
                 trace: trace.clone(),
                 machines: Machines::new(&machines, source.plan.node, clock.clone()),
                 findings: Rc::clone(&findings),
+                audit: self.validators.as_ref().map(|it| it.audit.clone()),
                 asked: None,
                 is_warned: false,
                 is_deleting: false,
@@ -282,6 +298,13 @@ impl World {
         let told = trace.told(clock.now());
         let story = trace.end();
         judge_hops(&story, &mut findings.borrow_mut());
+        let mut faults: BTreeMap<FaultKind, Strikes> = BTreeMap::new();
+        if let Some(validators) = &self.validators {
+            validators.audit.judge(&story, &mut findings.borrow_mut());
+            for (lie, times) in validators.liars.told() {
+                faults.entry(lie).or_default().times = times;
+            }
+        }
         for who in &everybody {
             let fault = (Invariant::ClientsAreServed, "it has not come to its end".to_owned());
             let fault = (!served.contains(who)).then_some(fault);
@@ -296,7 +319,7 @@ impl World {
             let left = let_go(&machines, &clock).await;
             findings.borrow_mut().note(&[Invariant::NothingIsLeftBehind], "the world", left);
         }
-        let mut faults: BTreeMap<FaultKind, Strikes> = BTreeMap::new();
+
         for (kind, strikes) in machines.iter().flat_map(Machine::struck) {
             faults.entry(kind).or_default().add(strikes);
         }
@@ -326,13 +349,19 @@ impl World {
                     trace: trace.clone(),
                     store: store.clone(),
                     network: network.clone(),
+                    validators: self.validators.clone(),
                     mishaps,
                     is_alone,
                 })
             })
             .collect();
         for (node, machine) in (0..).zip(&machines) {
-            let own = scenario.faults.iter().filter(|fault| fault.node == node).copied().collect();
+            let own = scenario
+                .faults
+                .iter()
+                .filter(|fault| fault.node == node && !fault.kind.is_lie())
+                .copied()
+                .collect();
             let machine = machine.clone();
             actix_rt::spawn(async move { machine.suffer(own).await });
         }

@@ -1,5 +1,6 @@
 //! The same actors in virtual time: what a scenario shows, and that it shows it every time.
 
+mod liars;
 mod real_links;
 mod swarm;
 
@@ -31,6 +32,7 @@ const SLOW_READERS: &str = include_str!("../../scenarios/slow_readers.yaml");
 const CALM: &str = include_str!("../../scenarios/calm.yaml");
 const HOSTILE_COSTS: &str = include_str!("../../scenarios/hostile_costs.yaml");
 const SWARM_OWNERS: &str = include_str!("../../scenarios/swarm_owners.yaml");
+const LIARS: &str = include_str!("../../scenarios/liars.yaml");
 const SWARM_DAY: &str = include_str!("../../scenarios/swarm_day.yaml");
 const FORGOTTEN_LEASE: &str = include_str!("../../scenarios/forgotten_lease.yaml");
 const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
@@ -796,12 +798,10 @@ fn found_by(mistake: Mistake) -> (Invariant, &'static str) {
         Mistake::RelaysInCircles => (Invariant::RequestsTakeOneHop, SWARM_DAY),
         Mistake::PassesDrainingOn => (Invariant::StreamsGoOn, SWARM_DAY),
         Mistake::SignsUnseen | Mistake::ForgetsWhatItSigned => {
-            (Invariant::LiarsCertifyNothing, SWARM_DAY)
+            (Invariant::LiarsCertifyNothing, LIARS)
         }
-        Mistake::CountsSignerTwice | Mistake::AsksOneTooFew => {
-            (Invariant::QuorumsAreWhole, SWARM_DAY)
-        }
-        Mistake::MergesAdditions => (Invariant::ReplicasAreEqual, SWARM_DAY),
+        Mistake::CountsSignerTwice | Mistake::AsksOneTooFew => (Invariant::QuorumsAreWhole, LIARS),
+        Mistake::MergesAdditions => (Invariant::ReplicasAreEqual, LIARS),
     }
 }
 

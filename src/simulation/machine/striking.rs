@@ -140,7 +140,7 @@ impl Machine {
         );
         self.0.trace.note(self.clock().now(), &self.name(), told);
         // A server, too, refuses connections until it has restored its sessions.
-        process.listen();
+        process.listen(self);
         self.0.running.replace(Some(process));
     }
 }
