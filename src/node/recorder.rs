@@ -30,6 +30,7 @@ pub struct Totals {
     costs_accepted: AtomicU64,
     worker_failures: AtomicU64,
     corrections: AtomicU64,
+    copies_fetched: AtomicU64,
     store_failures: AtomicU64,
     frames_conflated: AtomicU64,
     listeners_stalled: AtomicU64,
@@ -45,6 +46,7 @@ impl Totals {
             costs_accepted_total: count(&self.costs_accepted),
             worker_failures_total: count(&self.worker_failures),
             corrections_total: count(&self.corrections),
+            copies_fetched_total: count(&self.copies_fetched),
             store_failures_total: count(&self.store_failures),
             frames_conflated_total: count(&self.frames_conflated),
             listeners_stalled_total: count(&self.listeners_stalled),
@@ -66,6 +68,7 @@ impl Totals {
                 add(&self.worker_failures, 1);
             }
             Event::Corrected { .. } => add(&self.corrections, 1),
+            Event::CopyFetched { .. } => add(&self.copies_fetched, 1),
             Event::NoLongerKept { .. } => add(&self.store_failures, 1),
             Event::FramesConflated { count, .. } => add(&self.frames_conflated, *count),
             Event::ListenerLeft { cause: ListenerLeft::Stalled, .. } => {
@@ -220,6 +223,7 @@ impl Reader {
                 tracing::trace!(%node, "{event}");
             }
             Event::FramesConflated { .. }
+            | Event::CopyFetched { .. }
             | Event::SetUpStarted { .. }
             | Event::SetUpDone { .. }
             | Event::SessionRefused { .. }

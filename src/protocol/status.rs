@@ -303,6 +303,9 @@ pub struct NodeTotals {
     pub worker_failures_total: u64,
     /// Sessions that had gone astray and were brought back.
     pub corrections_total: u64,
+    /// Whole systems that it was sent as a validator. More than one for each session means that it has missed updates, or
+    /// lacks memory.
+    pub copies_fetched_total: u64,
     /// Times that a session could not be kept any more.
     pub store_failures_total: u64,
     pub frames_conflated_total: u64,

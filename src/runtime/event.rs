@@ -164,6 +164,11 @@ pub enum Event {
         peer: Option<SocketAddr>,
         fault: String,
     },
+    /// This validator was sent a whole system.
+    CopyFetched {
+        session: SessionId,
+        version: SystemVersion,
+    },
     /// A copy has had every update up to this version, and is not the owner's system.
     CopyDiffers {
         session: SessionId,
@@ -187,6 +192,7 @@ impl Event {
             Self::SessionOpened { session, .. }
             | Self::ListenerJoined { session, .. }
             | Self::Relayed { session, .. }
+            | Self::CopyFetched { session, .. }
             | Self::CopyDiffers { session, .. }
             | Self::Contradicted { session, .. }
             | Self::ListenerLeft { session, .. }
@@ -335,6 +341,9 @@ impl fmt::Display for Event {
             }
             Self::LinkRefused { peer: None, fault } => {
                 write!(f, "link_refused a stranger: {fault}")
+            }
+            Self::CopyFetched { session, version } => {
+                write!(f, "copy_fetched {session} at version {}", version.0)
             }
             Self::CopyDiffers { session, version } => {
                 write!(f, "copy_differs {session} at version {}", version.0)

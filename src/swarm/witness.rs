@@ -105,6 +105,7 @@ impl Witness {
                 return Err(Declined::Superseded);
             }
             Duty::Hold(version, replica) => {
+                self.environment.recorder.record(Event::CopyFetched { session, version });
                 let proposed = held.take().and_then(|held| held.proposed);
                 *held = Some(Held { replica, version, used: Moment::default(), proposed });
             }

@@ -1,5 +1,7 @@
 //! A real node as another node meets it, and as those meet it who only say that they are one.
 
+mod witness;
+
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -38,9 +40,14 @@ struct Link {
 
 impl Pair {
     fn start(lease: &str) -> Self {
+        Self::start_with(&format!("--lease {lease}"))
+    }
+
+    fn start_with(flags: &str) -> Self {
         let (redis, member, hour) =
             (Redis::start(), TlsLinks::generate(), Duration::from_secs(3_600));
-        let node = Process::start(&["--store", &redis.address(), "--lease", lease]);
+        let flags = format!("--store {} {flags}", redis.address());
+        let node = Process::start(&Vec::from_iter(flags.split(' ')));
         let (address, host) = (([127, 0, 0, 1], 1).into(), "test".to_owned());
         let own =
             Member { address, is_encrypted: false, host, run: 1, lease: hour, key: member.key() };

@@ -23,6 +23,7 @@ const CHAPTERS: [(&str, &str); 14] = chapters![
     "checks-and-corrections",
     "restarts",
     "several-servers",
+    "certificates",
     "share-a-server",
     "errors-limits-access",
     "look-into-a-server",

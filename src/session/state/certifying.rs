@@ -90,7 +90,7 @@ impl State {
         self.go_on();
     }
 
-    /// Gives a solved state to a coordinator that waits for one. Has it announced again if listeners lack its votes.
+    /// Gives a solved state to a coordinator that waits for one. Has it announced again if the stream lacks its votes.
     pub(super) fn go_on_certifying(&mut self) {
         let (Some(certifying), Life::Home(solve)) = (&mut self.certifying, &mut self.life) else {
             return;
@@ -102,7 +102,7 @@ impl State {
             (certifying.is_wanted, certifying.is_known) = (false, true);
             self.effects.push(Effect::Certify(ToCoordinator::Settled(Arc::new(solve.copy_x()))));
         }
-        if certifying.told != certifying.consensus && self.told.listeners > 0 {
+        if certifying.told != certifying.consensus && !self.parking.is_closing() {
             solve.announce_again();
         }
     }

@@ -28,6 +28,11 @@ const PYTHON: &str = concat!(
     "/.tools/python/bin/python"
 );
 
+const CLUSTER: &str = "weir cluster --nodes 4 --validators --port 3100 &";
+/// It ends by itself where a later command fails.
+const CLUSTER_AT_FREE_PORTS: &str = ": > cluster; timeout 60 weir cluster --nodes 4 --validators --port 0 > cluster &\n\
+    until grep -q Ctrl-C cluster; do kill -0 $!; done\n\
+    CLUSTER=$(grep -m1 -o '127.0.0.1:[0-9]*' cluster)";
 /// Printed after each block.
 const END_OF_BLOCK: char = '\u{1e}';
 
@@ -56,6 +61,8 @@ fn check_commands(path: &str, server: &Process) {
     let mut script = PREPARED.to_owned();
     for Block { language, text } in &blocks {
         let text = text.replace("127.0.0.1:3000", &server.address.to_string());
+        let text =
+            text.replace("127.0.0.1:3100", "$CLUSTER").replace(CLUSTER, CLUSTER_AT_FREE_PORTS);
         match language.as_str() {
             // It runs already, at another port.
             "sh" if text == "weir serve" => {}

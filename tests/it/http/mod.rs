@@ -28,7 +28,7 @@ mod requests;
 mod server;
 mod siege;
 mod streaming;
-mod swarm;
+pub mod swarm;
 pub mod systems;
 mod tls;
 mod websocket;

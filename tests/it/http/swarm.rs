@@ -1,6 +1,7 @@
 //! Servers that share a Redis, as real processes. This file tests what they do when the Redis fails or is set up badly.
 
 mod account;
+pub mod certificates;
 mod clients;
 mod faults;
 mod feeds;

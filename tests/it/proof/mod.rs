@@ -5,6 +5,7 @@ mod estimate;
 pub mod exact;
 mod inquiry;
 mod live;
+mod residuals;
 mod storm;
 
 use weir::solver::proof::{SearchLimits, WitnessFault, find};

@@ -1,0 +1,66 @@
+"""Checks a certificate of weir without weir: pip install pynacl blake3
+
+    python check_certificate.py certificate.json validators.json [solution.json]
+"""
+
+import json
+import struct
+import sys
+from pathlib import Path
+from uuid import UUID
+
+from blake3 import blake3
+from nacl.exceptions import CryptoError
+from nacl.signing import VerifyKey
+
+
+def digest(numbers):
+    """That of b or x. Adding 0 turns -0 into 0."""
+    return blake3(b"".join(struct.pack("<d", number + 0.0) for number in numbers)).digest()
+
+
+def unhex(text):
+    return struct.unpack("32s", bytes.fromhex(text))[0]
+
+
+def message(statement):
+    """What validators sign."""
+    return b"".join([
+        b"weir confirmed 1\n",
+        unhex(statement["validators_digest"]),
+        UUID(statement["session_id"]).bytes,
+        struct.pack("<Q", statement["system_version"]),
+        *(unhex(statement[f"{part}_digest"]) for part in ("matrix", "vector", "solution")),
+        struct.pack("<Q", statement["unknowns"]),
+        struct.pack("<dd", statement["residual_norm_bound"], statement["relative_residual_bound"]),
+        statement["nonce"].encode(),
+    ])
+
+
+def misfit(certificate, validators, solution=None):
+    """What does not fit, or None."""
+    try:
+        certificate = certificate.get("certificate", certificate)
+        statement, signatures = certificate["statement"], certificate["signatures"]
+        keys = {it["name"]: unhex(it["public_key"]) for it in validators["validators"]}
+        if len(set(keys.values())) != len(validators["validators"]):
+            return "two validators have one name or one key"
+        listed = b"".join(key + name.encode() + b"\n" for name, key in keys.items())
+        if blake3(listed).digest() != unhex(statement["validators_digest"]):
+            return "it names another list of validators"
+        for signed in signatures:
+            VerifyKey(keys[signed["validator"]]).verify(message(statement), bytes.fromhex(signed["signature"]))
+        if len({signed["validator"] for signed in signatures}) != len(signatures):
+            return "a validator has signed twice"
+        if len(signatures) < 2 * len(keys) // 3 + 1:
+            return "too few validators have signed"
+        for x in (certificate.get("x"), None if solution is None else solution["x"]):
+            if x is not None and digest(x) != unhex(statement["solution_digest"]):
+                return "it is about another solution"
+    except (AttributeError, CryptoError, KeyError, TypeError, ValueError, struct.error) as error:
+        return repr(error)
+    return None
+
+
+if __name__ == "__main__":
+    sys.exit(misfit(*(json.loads(Path(name).read_bytes()) for name in sys.argv[1:])))

@@ -1,0 +1,346 @@
+//! Validators as real processes, and their certificates as somebody sees them who has files alone.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::node::{IDENTITY, Node, PATIENT, eventually};
+use crate::http::client::{get, post_json};
+use crate::storage::Redis;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const WEIR: &str = env!("CARGO_BIN_EXE_weir");
+const SYSTEM: &str =
+    r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"swarm_enabled": true}}"#;
+
+/// A folder with the keys of the validators `v0`, `v1`, … and their list.
+pub struct Folder(pub TempDir);
+
+impl Folder {
+    pub fn of(validators: usize) -> Self {
+        let folder = Self(tempfile::tempdir().unwrap());
+        (0..validators).for_each(|at| {
+            folder.expect(&format!("keygen v{at}.key --add validators.json"), 0, "")
+        });
+        folder
+    }
+
+    /// Those of one validator.
+    pub fn flags(&self, at: usize) -> String {
+        format!("--validators {0}/validators.json --key {0}/v{at}.key", self.0.path().display())
+    }
+
+    fn start(&self, redis: &Redis, at: usize, flags: &str) -> Node {
+        Node::start(redis, &format!("{} {flags}", self.flags(at)))
+    }
+
+    /// Runs weir here, which has to end with this code and say that.
+    #[track_caller]
+    fn expect(&self, arguments: &str, code: i32, text: &str) {
+        let output = Command::new(WEIR)
+            .args(arguments.split_whitespace())
+            .current_dir(&self.0)
+            .output()
+            .unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(
+            output.status.code() == Some(code) && said.contains(text),
+            "{arguments}: {}: {said}",
+            output.status
+        );
+    }
+
+    fn write(&self, name: &str, text: impl ToString) {
+        fs::write(self.0.path().join(name), text.to_string()).unwrap();
+    }
+}
+
+/// Asks for a new certificate, with these members beside.
+fn challenge(node: &Node, session: &str, members: Value) -> Value {
+    let mut body =
+        json!({ "session_id": session.rsplit('/').next(), "certificate": true, "wait_ms": 15_000 });
+    body.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
+    node.served(|| post_json(node.address, "/api/v1/verify", &body.to_string())).json()
+}
+
+fn of_witnesses(answer: &Value, member: &str) -> Value {
+    let witnesses = answer["witnesses"].as_array().unwrap_or_else(|| panic!("{answer}"));
+    witnesses.iter().map(|witness| witness[member].clone()).collect()
+}
+
+#[test]
+fn a_certificate_holds_without_the_nodes_and_two_checkers_notice_every_change() {
+    let (redis, folder) = (Redis::start(), Folder::of(4));
+    let nodes = [0, 1, 2, 3].map(|at| folder.start(&redis, at, PATIENT));
+    let session = nodes[0].open(SYSTEM);
+    let answer =
+        challenge(&nodes[2], &session, json!({ "nonce": "käse", "include_solution": true }));
+    folder.write("answer.json", &answer);
+    folder.write("certificate.json", &answer["certificate"]);
+    folder.write("solution.json", nodes[3].get(&format!("{session}/solution")).text());
+    drop((nodes, redis));
+
+    let array = "%%MatrixMarket matrix array real general\n";
+    for (name, numbers) in [
+        ("A", "2 2\n4\n1\n1\n3"),
+        ("B", "2 2\n4\n1\n1\n4"),
+        ("b", "2 1\n1\n2"),
+        ("c", "3 1\n1\n2\n3"),
+    ] {
+        folder.write(name, format!("{array}{numbers}\n"));
+    }
+    for (arguments, code, text) in [
+        (
+            "answer.json --matrix A --vector b --nonce käse --tolerance 1e-8",
+            0,
+            "by 4 of 4 validators",
+        ),
+        ("certificate.json --matrix B", 1, "the matrix is not that of version 0"),
+        ("certificate.json --vector solution.json", 1, "the vector is not that"),
+        ("certificate.json --solution b", 1, "the solution is not that"),
+        ("certificate.json --vector c", 1, "the vector has 3 rows"),
+        ("certificate.json --nonce other", 1, "expected the nonce"),
+        ("certificate.json --tolerance 1e-40", 1, "above 1e-40"),
+        ("certificate.json --matrix missing", 2, "missing"),
+        ("solution.json", 2, "expected a certificate"),
+    ] {
+        folder.expect(
+            &format!("verify-certificate --validators validators.json {arguments}"),
+            code,
+            text,
+        );
+    }
+    let mut python = Command::new(format!("{ROOT}/.tools/python/bin/python"));
+    python.args(["-B", &format!("{ROOT}/tests/it/http/swarm/altered_certificates.py"), WEIR]);
+    assert!(
+        python
+            .env("PYTHONPATH", format!("{ROOT}/clients"))
+            .current_dir(&folder.0)
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+#[test]
+fn too_few_validators_certify_nothing_until_enough_are_there() {
+    let (redis, folder) = (Redis::start(), Folder::of(4));
+    let [owner, other] = [0, 1].map(|at| folder.start(&redis, at, PATIENT));
+    // It has the name of a validator, and the password of the store.
+    let strangers = Folder::of(4);
+    let _impostor = strangers.start(&redis, 2, PATIENT);
+    let session = owner.open(SYSTEM);
+    let answer = challenge(&other, &session, json!({}));
+    assert_eq!(
+        of_witnesses(&answer, "said"),
+        json!(["confirmed", "confirmed", "unreachable", "unreachable"])
+    );
+    assert_eq!(
+        json!(["certified", "signed", "quorum", "certificate"].map(|it| &answer[it])),
+        json!([false, 2, 3, null])
+    );
+    let problem = get(other.address, &format!("{session}/certificate?wait_ms=0")).json();
+    assert_eq!(problem["type"], "/problems/no-quorum");
+    assert!(problem["detail"].as_str().unwrap().starts_with("2 of 4"), "{problem}");
+
+    let mut frames = other.get(&format!("{session}/stream")).frames();
+    let third = folder.start(&redis, 3, PATIENT);
+    let certified =
+        json!({ "participating_nodes": 3, "agreement_level": 0.75, "certified_version": 0 });
+    assert!(frames.any(|frame| frame["swarm_consensus"] == certified));
+    other.add(&session, json!({}));
+    let signal = frames.find(|frame| frame["type"] == "convergence_signal").unwrap();
+    assert_eq!(
+        [&signal["criteria"]["swarm_agreement"], &signal["current_state"]["swarm_consensus"]],
+        [0.75; 2]
+    );
+    assert_eq!(
+        third.get(&format!("{session}/certificate?settled=1")).json()["statement"]["system_version"],
+        1
+    );
+    let listed = owner.get("/api/v1/swarm").json()["validators"].clone();
+    assert_eq!(json!([listed[2]["address"], listed[3]["address"]]), json!([null, third.name()]));
+
+    third.process.signal("-STOP");
+    let answer = challenge(&owner, &session, json!({ "wait_ms": 300 }));
+    assert_eq!(
+        json!([answer["certified"], of_witnesses(&answer, "said")[3]]),
+        json!([false, "silent"])
+    );
+}
+
+/// `A` and `b` as their sender knows them. Column `ORDER` is `b`.
+struct Account(BTreeMap<(u32, u32), f64>, ChaCha8Rng);
+
+impl Account {
+    const ORDER: u32 = 40;
+
+    /// Adds to `b` numbers of many sizes, whose sum depends on their order; or sets, makes or deletes an entry of `A`.
+    fn draw(&mut self) -> String {
+        let Self(values, draws) = self;
+        let (row, col) = (draws.random_range(0..Self::ORDER), draws.random_range(0..Self::ORDER));
+        let value = draws.random_range(-1.0..1.0) * 0.1f64.powi(draws.random_range(0..9));
+        if row == col || draws.random_bool(0.8) {
+            *values.entry((row, Self::ORDER)).or_default() += value;
+            return format!(r#"{{"delta_costs":{{"indices":[{row}],"values":[{value:e}]}}}}"#);
+        }
+        let value = value * f64::from(draws.random_bool(0.3));
+        values.insert((row, col), value);
+        format!(r#"{{"matrix_updates":[{{"row":{row},"col":{col},"new_value":{value:e}}}]}}"#)
+    }
+
+    fn send(&mut self, node: &Node, session: &str, updates: usize) {
+        for _ in 0..updates / 1_000 {
+            let updates: Vec<_> = (0..1_000).map(|_| self.draw()).collect();
+            let mut curl = Command::new("curl");
+            curl.args([
+                "-s",
+                "-H",
+                "content-type: application/x-ndjson",
+                "--data-binary",
+                &updates.join("\n"),
+            ]);
+            let answer = curl
+                .arg(format!("http://{}{session}/costs", node.address))
+                .output()
+                .unwrap()
+                .stdout;
+            assert_eq!(
+                String::from_utf8(answer).unwrap().matches(r#""status":"accepted""#).count(),
+                1_000
+            );
+        }
+    }
+
+    /// All four have to confirm these very digests.
+    #[track_caller]
+    fn check(&self, node: &Node, session: &str) {
+        let answer = challenge(node, session, json!({}));
+        assert_eq!(answer["signed"], 4, "{answer}");
+        let [mut matrix, mut vector] = [vec![], vec![]];
+        for (&(row, col), value) in self.0.iter().filter(|(_, value)| **value != 0.0) {
+            match col {
+                Self::ORDER => vector.extend(value.to_le_bytes()),
+                _ => matrix.extend(
+                    [&row.to_le_bytes()[..], &col.to_le_bytes(), &value.to_le_bytes()].concat(),
+                ),
+            }
+        }
+        for (name, bytes) in [("matrix_digest", matrix), ("vector_digest", vector)] {
+            assert_eq!(answer["certificate"]["statement"][name], blake3::hash(&bytes).to_string());
+        }
+    }
+}
+
+#[test]
+fn after_a_hundred_thousand_updates_four_copies_are_equal_also_one_restored_and_one_fetched_anew() {
+    let (redis, folder) = (Redis::start(), Folder::of(4));
+    let mut nodes = [0, 1, 2, 3].map(|at| folder.start(&redis, at, PATIENT));
+    let (places, values) = (Vec::from_iter(0..Account::ORDER), vec![50.0; Account::ORDER as usize]);
+    let held = places.iter().flat_map(|row| [((*row, *row), 50.0), ((*row, Account::ORDER), 50.0)]);
+    let mut account = Account(held.collect(), ChaCha8Rng::seed_from_u64(1));
+    let data = json!({ "row_indices": places, "col_indices": places, "values": values });
+    let matrix = json!({ "rows": Account::ORDER, "cols": Account::ORDER, "data": data });
+    let session = nodes[0].open(
+        &json!({ "matrix": matrix, "vector": values, "options": { "swarm_enabled": true } })
+            .to_string(),
+    );
+    account.check(&nodes[0], &session);
+    account.send(&nodes[0], &session, 45_000);
+    nodes[3].kill();
+    account.send(&nodes[0], &session, 5_000);
+    nodes[3].start_again();
+    account.check(&nodes[0], &session);
+    account.send(&nodes[0], &session, 50_000);
+    account.check(&nodes[0], &session);
+    // Copies that were sent again and again would be equal, too.
+    for node in &nodes {
+        assert_eq!(node.get("/api/v1/health").json()["node"]["copies_fetched_total"], 1);
+    }
+    nodes[0].kill();
+    nodes[0].start_again();
+    account.check(&nodes[1], &session);
+}
+
+#[test]
+fn a_witness_evicts_copies_to_stay_within_its_memory_and_says_when_one_has_no_room() {
+    let (redis, folder) = (Redis::start(), Folder::of(1));
+    let node = folder.start(&redis, 0, "--max-copies 2KiB");
+    let sessions = [SYSTEM; 2].map(|system| node.open(system));
+    sessions
+        .iter()
+        .for_each(|session| assert_eq!(node.get(&format!("{session}/certificate")).status, 200));
+    let fetched = [1, 0, 0, 1]
+        .map(|at| of_witnesses(&challenge(&node, &sessions[at], json!({})), "fetched")[0].clone());
+    assert_eq!(fetched[1..], [true, false, true]);
+    let large =
+        node.open(&crate::http::systems::poisson(10, "cg", json!({ "swarm_enabled": true })));
+    assert_eq!(of_witnesses(&challenge(&node, &large, json!({})), "said"), json!(["no_room"]));
+
+    assert_eq!(node.get(&format!("{}/certificate", node.open(IDENTITY))).status, 409);
+}
+
+#[test]
+fn a_parked_session_is_certified_again_when_it_is_back() {
+    let (redis, folder) = (Redis::start(), Folder::of(1));
+    let node = folder.start(&redis, 0, "--max-sessions 1 --rests-after 20ms");
+    let first = node.open(SYSTEM);
+    eventually("it makes room", || {
+        (post_json(node.address, "/api/v1/sessions", IDENTITY).status < 300).then_some(())
+    });
+    let back = eventually("it is back", || {
+        Some(node.get(&format!("{first}/certificate"))).filter(|it| it.status == 200)
+    });
+    assert_eq!(back.json()["statement"]["system_version"], 10_000_000_000u64);
+}
+
+#[test]
+fn without_validators_a_session_is_live_and_says_that_nothing_is_certified() {
+    let redis = Redis::start();
+    let node = Node::start(&redis, "");
+    let session = node.open(SYSTEM);
+    let opened = node.get(&format!("{session}/stream")).frames().next().unwrap();
+    assert_eq!(opened["warnings"][0]["pointer"], "/options/swarm_enabled");
+    assert_eq!(node.add(&session, json!({})).json()["status"], "accepted");
+    assert_eq!(challenge(&node, &session, json!({}))["type"], "/problems/not-certified");
+}
+
+#[test]
+fn a_server_does_not_start_with_a_list_or_a_key_that_is_none() {
+    let (redis, folder) = (Redis::start(), Folder::of(2));
+    let serve =
+        |flags: &str, text| folder.expect(&format!("serve --port 0 --parent 0 {flags}"), 2, text);
+    let list: Value =
+        serde_json::from_slice(&fs::read(folder.0.path().join("validators.json")).unwrap())
+            .unwrap();
+    for (member, value, text) in [
+        ("public_key", list["validators"][0]["public_key"].clone(), "/validators/1/public_key"),
+        ("name", json!("v0"), "/validators/1/name"),
+        ("public_key", json!("abcd"), "expected 64 hexadecimal digits, found 4"),
+        ("public_key", json!(format!("{:0<64}", "02")), "no point of the curve"),
+        ("public_key", json!(format!("{:0<64}", "01")), "anybody can sign"),
+    ] {
+        let mut wrong = list.clone();
+        wrong["validators"][1][member] = value;
+        folder.write("wrong.json", wrong);
+        serve("--validators wrong.json", text);
+    }
+    folder.expect("keygen stranger.key", 0, "");
+    let _running = folder.start(&redis, 0, "");
+    folder.write("v1.key.ledger", "altered");
+    for (key, text) in [
+        ("stranger.key", "is not in the list"),
+        ("wrong.json", "`weir keygen` makes a key"),
+        ("v0.key", "another server has it"),
+        ("v1.key", "damaged"),
+        ("v1.key --ledger new", "--store redis://HOST"),
+    ] {
+        serve(&format!("--validators validators.json --key {key}"), text);
+    }
+    folder.expect("cluster --validators --port 0", 2, "lists other validators");
+}
