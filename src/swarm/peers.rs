@@ -257,3 +257,62 @@ impl Drop for Call {
         self.link.hang_up_if_done(&calls);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::time::Duration;
+
+    use actix::Actor;
+    use futures_util::future::LocalBoxFuture;
+    use tokio::io::AsyncWriteExt;
+
+    use super::*;
+    use crate::policy::access::Caller;
+    use crate::runtime::clock::Clock;
+    use crate::runtime::environment::tests::environment;
+    use crate::runtime::links::ByteStream;
+    use crate::runtime::storage::NodeAddress;
+    use crate::runtime::tasks::TaskHost;
+    use crate::swarm::message::Task;
+
+    /// Leads to nodes that name version 1, and then only listen.
+    #[derive(Debug)]
+    struct ToOldNodes;
+
+    impl Links for ToOldNodes {
+        fn connect(
+            &self,
+            _: SocketAddr,
+            _: PublicKey,
+        ) -> LocalBoxFuture<'static, std::io::Result<Box<dyn ByteStream>>> {
+            let (near, mut far) = tokio::io::duplex(64);
+            actix_rt::spawn(async move {
+                far.write_u64(1 << 32).await?;
+                tokio::io::copy(&mut far, &mut tokio::io::sink()).await
+            });
+            Box::pin(async { Ok(Box::new(near) as _) })
+        }
+    }
+
+    #[actix_web::test]
+    async fn a_node_of_the_version_before_is_sent_only_what_it_understands() {
+        let endpoint = Endpoint::new(environment(Clock::system()), Duration::from_secs(60));
+        let peers = Peers::new(
+            endpoint.into(),
+            Arc::new(ToOldNodes),
+            Spawner(TaskHost.start()),
+            Box::new(|_| true),
+        );
+        let address = NodeAddress { socket: ([127, 0, 0, 1], 1).into(), is_encrypted: false };
+        for (task, fault) in
+            [(Task::Introduce, Some(LinkFault::OtherVersion(1))), (Task::TellRoom, None)]
+        {
+            let request = Request { caller: Caller::anybody(), hops: 1, task };
+            assert_eq!(
+                peers.call(Contact { address, key: PublicKey([0; 32]) }, request).await.err(),
+                fault
+            );
+        }
+    }
+}

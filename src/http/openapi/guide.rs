@@ -11,7 +11,7 @@ macro_rules! chapters {
 }
 
 /// In the order in which they are read. The name of each file is its title, as links spell it.
-const CHAPTERS: [(&str, &str); 14] = chapters![
+const CHAPTERS: [(&str, &str); 15] = chapters![
     "solve-a-system",
     "keep-a-system-solved",
     "how-good-an-answer-is",

@@ -11,6 +11,7 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::node::Node;
 use crate::node::messages::{DeleteSession, Deletion, GetParkedStatus, ListSessions, SettleStore};
 use crate::policy::access::Right;
+use crate::protocol::certification::{CertificateRequest, Certification, Wanted};
 use crate::protocol::status::SessionStatus;
 use crate::runtime::mistake::Mistake;
 use crate::runtime::storage::StorageFault;
@@ -62,14 +63,9 @@ impl Node {
                 };
                 Answer::Verification(Box::new(self.ask_here(session, ask).await?))
             }
-            Question::Certificate(request) => {
-                let ask = |handle: &SessionHandle| {
-                    let (answer, answered) = oneshot::channel();
-                    handle.certificate.do_send(AskCertificate { request: request.clone(), answer });
-                    async { answered.await.map_err(|_| MailboxError::Closed) }
-                };
-                Answer::Certification(Box::new(self.ask_here(session, ask).await?))
-            }
+            Question::Certificate(request) => Answer::Certification(Box::new(
+                Box::pin(self.certify_here(session, request)).await?,
+            )),
             Question::Picture => {
                 Answer::Picture(Box::new(Box::pin(self.picture_here(session)).await?))
             }
@@ -153,6 +149,31 @@ impl Node {
             state.x = Arc::new(chosen.copied().collect());
         }
         Ok(Reading { status: self.completed(status), state })
+    }
+
+    async fn certify_here(
+        &self,
+        session: SessionId,
+        mut request: CertificateRequest,
+    ) -> Result<Certification, NodeError> {
+        // The present version has all that feeds have acknowledged.
+        if !matches!(request.wanted, Wanted::AtLeast(Some(_)))
+            && self.find(Right::Read, session).await?.feeds.is_some()
+        {
+            let (clock, began) =
+                (&self.parts.environment.clock, self.parts.environment.clock.now());
+            clock
+                .within(request.patience, self.catch_up_here(session))
+                .await
+                .ok_or(QuestionUnavailable::NotCertifiedYet)??;
+            request.patience = request.patience.saturating_sub(clock.now().since(began));
+        }
+        let ask = |handle: &SessionHandle| {
+            let (answer, answered) = oneshot::channel();
+            handle.certificate.do_send(AskCertificate { request: request.clone(), answer });
+            async { answered.await.map_err(|_| MailboxError::Closed) }
+        };
+        self.ask_here(session, ask).await
     }
 
     async fn picture_here(&self, session: SessionId) -> Result<SessionPicture, NodeError> {

@@ -25,6 +25,7 @@ def originals():
 def verdicts(documents):
     files = [Path(f"altered-{name}.json") for name in NAMES]
     for file, document in zip(files, documents):
+        file.unlink(missing_ok=True)  # To overwrite it would wait for the disk.
         file.write_text(json.dumps(document))
     command = [sys.argv[1], "verify-certificate", files[0], "--validators", files[1], "--solution", files[2]]
     return subprocess.run(command, capture_output=True).returncode, check_certificate.misfit(*documents)

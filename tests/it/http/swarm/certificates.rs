@@ -286,9 +286,30 @@ fn a_witness_evicts_copies_to_stay_within_its_memory_and_says_when_one_has_no_ro
 }
 
 #[test]
+fn a_server_that_is_no_validator_has_the_updates_of_a_feed_certified() {
+    let (redis, folder) = (Redis::start(), Folder::of(1));
+    let validator = folder.start(&redis, 0, PATIENT);
+    let owner = Node::start(
+        &redis,
+        &format!("{PATIENT} --validators {}/validators.json", folder.0.path().display()),
+    );
+    let session = owner.open(&SYSTEM.replace("true", r#"true, "feeds": ["prices"]"#));
+    for version in 1..10 {
+        assert_eq!(
+            validator.add("/api/v1/swarm", json!({ "feed": "prices" })).json()["status"],
+            "accepted"
+        );
+        assert_eq!(
+            challenge(&owner, &session, json!({}))["certificate"]["statement"]["system_version"],
+            version
+        );
+    }
+}
+
+#[test]
 fn a_parked_session_is_certified_again_when_it_is_back() {
     let (redis, folder) = (Redis::start(), Folder::of(1));
-    let node = folder.start(&redis, 0, "--max-sessions 1 --rests-after 20ms");
+    let node = folder.start(&redis, 0, "--max-sessions 1 --rests-after 100ms");
     let first = node.open(SYSTEM);
     eventually("it makes room", || {
         (post_json(node.address, "/api/v1/sessions", IDENTITY).status < 300).then_some(())
