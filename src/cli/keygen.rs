@@ -35,6 +35,9 @@ pub struct KeygenArguments {
 pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
     let made = validator_of(key).and_then(|validator| {
         if let Some(list) = add {
+            // Others may add to it at the same time. The file itself is replaced, so its folder is locked.
+            let folder = File::open(list.with_file_name(".")).map_err(at(list))?;
+            folder.lock().map_err(at(list))?;
             let mut all = if list.exists() { read_list(list)?.all().to_vec() } else { vec![] };
             if !all.contains(&validator) {
                 all.push(validator.clone());

@@ -207,11 +207,12 @@ fn read_certificate(path: &Path) -> Result<Certificate, String> {
         certified: Option<bool>,
         detail: Option<String>,
         statement: Option<Statement>,
+        x: Option<serde::de::IgnoredAny>,
     }
     let text = fs::read(path).map_err(at(path))?;
     match serde_json::from_slice(&text).map_err(at(path))? {
         Answer { statement: Some(_), .. } => serde_json::from_slice(&text).map_err(at(path)),
-        Answer { certificate: Some(certificate), .. } => Ok(certificate),
+        Answer { certificate: Some(certificate), x: None, .. } => Ok(certificate),
         Answer { detail: Some(detail), .. } => {
             Err(at(path)(format!("expected a certificate, found the problem {detail:?}")))
         }

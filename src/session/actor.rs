@@ -205,7 +205,7 @@ impl Session {
             }
             Effect::Certify(news) => match (&self.links.coordinator, news) {
                 (Some(coordinator), news) => coordinator.do_send(news),
-                (None, ToCoordinator::Asked(asked)) => {
+                (None, ToCoordinator::Asked(asked, _)) => {
                     drop(asked.answer.send(Err(QuestionUnavailable::NotCertified)))
                 }
                 (None, _) => {}

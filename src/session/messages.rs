@@ -446,7 +446,8 @@ pub enum ToCoordinator {
     Accepted(Vec<CostDelta>),
     /// An `x` that solves the present version.
     Settled(Arc<Vec<f64>>),
-    Asked(AskCertificate),
+    /// The session counts as read while the token is held.
+    Asked(AskCertificate, Arc<()>),
     /// With what those are told who still want something.
     Ended(CostsUnavailable),
 }

@@ -62,6 +62,8 @@ pub struct ConsensusCoordinator {
     /// There while the session runs.
     replica: Option<Replica>,
     version: SystemVersion,
+    /// That of the latest ballot.
+    proposed: Option<SystemVersion>,
     gathered: Vec<CostDelta>,
     gathered_edits: usize,
     links: Vec<WitnessLink>,
@@ -96,9 +98,15 @@ struct Client {
     deadline: SpawnHandle,
     /// Its own, once there was a solved state.
     ballot: Option<u64>,
+    _token: Arc<()>,
 }
 
 impl Client {
+    /// Whether any certificate of this version would do.
+    fn is_served_by(&self, version: Option<SystemVersion>) -> bool {
+        matches!(self.asked.request.wanted, Wanted::AtLeast(wanted) if wanted <= version)
+    }
+
     fn nonce(&self) -> Option<&String> {
         match &self.asked.request.wanted {
             Wanted::Fresh(nonce) => Some(nonce),
@@ -115,6 +123,7 @@ impl ConsensusCoordinator {
             session: Ok(session),
             replica: None,
             version: SystemVersion::default(),
+            proposed: None,
             gathered: vec![],
             gathered_edits: 0,
             links: vec![],
@@ -217,6 +226,7 @@ impl ConsensusCoordinator {
     }
 
     fn open(&mut self, proposal: Proposal, replica: &Replica, ctx: &Context<Self>) -> Arc<Motion> {
+        self.proposed = Some(self.version);
         self.counter += 1;
         let Surroundings { environment, keys, .. } = &self.around;
         let proposer =
@@ -270,7 +280,7 @@ impl ConsensusCoordinator {
         }));
     }
 
-    fn take_client(&mut self, mut asked: AskCertificate, ctx: &mut Context<Self>) {
+    fn take_client(&mut self, mut asked: AskCertificate, _token: Arc<()>, ctx: &mut Context<Self>) {
         let gone = self.clients.iter().filter(|(_, client)| client.asked.answer.is_closed());
         for number in gone.map(|(number, _)| *number).collect::<Vec<_>>() {
             self.give_up(number, ctx);
@@ -285,7 +295,7 @@ impl ConsensusCoordinator {
         let deadline = self.later(asked.request.patience, ctx, move |coordinator, ctx| {
             coordinator.give_up(number, ctx)
         });
-        self.clients.insert(number, Client { asked, deadline, ballot: None });
+        self.clients.insert(number, Client { asked, deadline, ballot: None, _token });
         self.answer_readers(ctx);
         let is_full = waiting >= if is_fresh { CHALLENGERS_MAX } else { READERS_MAX };
         let refusal = match &self.session {
@@ -308,7 +318,7 @@ impl ConsensusCoordinator {
         let failed = decided
             .into_iter()
             .chain(open)
-            .find(|outcome| !outcome.certified && client.nonce().is_none());
+            .find(|outcome| !outcome.certified && client.is_served_by(self.proposed));
         self.answer(
             |other, _| other == number,
             &failed.ok_or(QuestionUnavailable::NotCertifiedYet),
@@ -319,8 +329,7 @@ impl ConsensusCoordinator {
     fn answer_readers(&mut self, ctx: &mut Context<Self>) {
         let Some((_, outcome)) = self.certified.clone() else { return };
         let version = self.latest().map(|latest| latest.statement.system_version);
-        let is_served = |_, client: &Client| matches!(client.asked.request.wanted, Wanted::AtLeast(wanted) if wanted <= version);
-        self.answer(is_served, &Ok(outcome), ctx);
+        self.answer(|_, client| client.is_served_by(version), &Ok(outcome), ctx);
     }
 
     fn answer(
@@ -406,7 +415,7 @@ impl Handler<ToCoordinator> for ConsensusCoordinator {
             ToCoordinator::Opened(version, replica) => self.begin(version, replica),
             ToCoordinator::Accepted(deltas) => self.accept(deltas, ctx),
             ToCoordinator::Settled(x) => self.propose(x, ctx),
-            ToCoordinator::Asked(asked) => self.take_client(asked, ctx),
+            ToCoordinator::Asked(asked, token) => self.take_client(asked, token, ctx),
             ToCoordinator::Ended(why) => self.end(why, ctx),
         }
     }

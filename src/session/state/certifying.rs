@@ -24,6 +24,8 @@ pub struct Certifying {
     consensus: SwarmConsensus,
     /// As the last update has said it.
     told: SwarmConsensus,
+    /// The coordinator holds a clone for each client that waits.
+    clients: Arc<()>,
 }
 
 impl Certifying {
@@ -39,6 +41,11 @@ impl Certifying {
     /// The part of them that has confirmed the last state that they were asked about.
     pub fn reached(&self) -> f64 {
         self.consensus.agreement_level
+    }
+
+    /// Whether a client waits for a certificate.
+    pub fn is_awaited(&self) -> bool {
+        Arc::strong_count(&self.clients) > 1
     }
 
     /// What an update says.
@@ -109,7 +116,8 @@ impl State {
 
     pub(super) fn ask_coordinator(&mut self, asked: AskCertificate) {
         self.note_wanted();
-        self.effects.push(Effect::Certify(ToCoordinator::Asked(asked)));
+        let token = self.certifying.as_ref().map(|it| Arc::clone(&it.clients)).unwrap_or_default();
+        self.effects.push(Effect::Certify(ToCoordinator::Asked(asked, token)));
     }
 
     pub(super) fn end_certifying(&mut self) {

@@ -114,6 +114,7 @@ impl State {
     /// Whether anybody still waits to read.
     pub(super) fn is_read(&self) -> bool {
         self.readers.iter().any(|reader| !reader.answer.is_closed())
+            || self.certifying.as_ref().is_some_and(|it| it.is_awaited())
     }
 
     /// Answers those who have waited for what it has come to by now.

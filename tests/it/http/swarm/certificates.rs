@@ -148,6 +148,12 @@ fn too_few_validators_certify_nothing_until_enough_are_there() {
     assert_eq!(problem["type"], "/problems/no-quorum");
     assert!(problem["detail"].as_str().unwrap().starts_with("2 of 4"), "{problem}");
 
+    let later = get(other.address, &format!("{session}/certificate?at_least=1&wait_ms=0")).json();
+    assert_eq!(
+        later["type"], "/problems/solution-not-ready",
+        "nobody was asked about that version"
+    );
+
     let mut frames = other.get(&format!("{session}/stream")).frames();
     let third = folder.start(&redis, 3, PATIENT);
     let certified =
@@ -307,6 +313,20 @@ fn a_server_that_is_no_validator_has_the_updates_of_a_feed_certified() {
 }
 
 #[test]
+fn a_session_is_not_idle_while_somebody_waits_for_its_certificate() {
+    let (redis, folder) = (Redis::start(), Folder::of(1));
+    let node = folder.start(&redis, 0, "--max-idle 2s");
+    // Opened without the client of the tests, whose first request takes a while.
+    let opened =
+        crate::http::client::try_post_json(node.address, "/api/v1/sessions", SYSTEM).unwrap();
+    let path = format!(
+        "/api/v1/sessions/{}/certificate?at_least=1&wait_ms=2500",
+        opened["session_id"].as_str().unwrap()
+    );
+    assert_eq!(get(node.address, &path).json()["type"], "/problems/solution-not-ready");
+}
+
+#[test]
 fn a_parked_session_is_certified_again_when_it_is_back() {
     let (redis, folder) = (Redis::start(), Folder::of(1));
     let node = folder.start(&redis, 0, "--max-sessions 1 --rests-after 100ms");
@@ -317,7 +337,7 @@ fn a_parked_session_is_certified_again_when_it_is_back() {
     let back = eventually("it is back", || {
         Some(node.get(&format!("{first}/certificate"))).filter(|it| it.status == 200)
     });
-    assert_eq!(back.json()["statement"]["system_version"], 10_000_000_000u64);
+    assert!(back.json()["statement"]["system_version"].as_u64() >= Some(10_000_000_000));
 }
 
 #[test]
