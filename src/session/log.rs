@@ -404,16 +404,20 @@ impl Log {
         effects: &mut Vec<Effect>,
     ) {
         self.store.wants_checkpoint = false;
-        if self.store.is_awaited && self.store.base.is_none() {
-            // What they wait for does not come any more.
-            self.release_unsettled(Duration::ZERO, now, effects);
-        }
+        self.release_stranded(now, effects);
         match why {
             _ if self.store.durability.is_none() => {}
             EndReason::Draining => self.keep_closing(last, now, effects),
             // That was done before, or is another node's now.
             EndReason::Parked | EndReason::Moved => {}
             _ => effects.push(Effect::Forget),
+        }
+    }
+
+    /// Answers those who wait for the next checkpoint of a session that has ended: it does not come any more.
+    pub fn release_stranded(&mut self, now: Moment, effects: &mut Vec<Effect>) {
+        if self.store.is_awaited && self.store.base.is_none() {
+            self.release_unsettled(Duration::ZERO, now, effects);
         }
     }
 

@@ -112,9 +112,9 @@ impl State {
         if let StoreNews::Failed(_) = news {
             self.stay();
         }
-        // Nothing follows an end.
+        // No frame follows an end.
         if self.has_ended() {
-            return;
+            return self.log.release_stranded(self.now, &mut self.effects);
         }
         match news {
             StoreNews::None => {}
