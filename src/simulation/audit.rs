@@ -138,6 +138,9 @@ impl Audit {
     }
 
     /// Judges all that was signed, and what honest nodes have made of it.
+    ///
+    /// If the store has let a session begin a life twice, honest owners have had two systems for one version, and there is
+    /// no account of them. Then it is judged only that no witness has signed both.
     pub fn judge(&self, story: &Story, findings: &mut Findings) {
         let mut seen = self.seen();
         let mut note = |invariant: Invariant,
@@ -155,6 +158,8 @@ impl Audit {
                         .entry(*session)
                         .and_modify(|it| it.1.restore(*life, *kept_version));
                 }
+                Event::CopyDiffers { session, .. } | Event::Contradicted { session, .. }
+                    if story.has_repeated_a_life(*session) => {}
                 Event::CopyDiffers { session, version } => {
                     let detail = (!seen.has_made_up((*session, *version)))
                         .then(|| "its copy is not the owner's system".to_owned());
@@ -174,6 +179,9 @@ impl Audit {
             // A session has no account if its client never learnt that it was opened.
             let Some((who, account)) = seen.accounts.get(&version.0) else { continue };
             note(LiarsCertifyNothing, who, Some(version.1), seen.conflict(*version, confirmed));
+            if story.has_repeated_a_life(version.0) {
+                continue;
+            }
             let systems = account.systems_at(version.1);
             let systems: BTreeMap<_, _> = systems
                 .iter()

@@ -66,6 +66,9 @@ impl CertificateAsker {
                 return self.note("gives up: the owner has split the witnesses".to_owned());
             };
             if self.machines.calm_since(began.max(since)) > wait_max {
+                if self.trace.has_gone_back(self.session, version) {
+                    return self.note("gives up: the store has forgotten a life".to_owned());
+                }
                 let detail =
                     format!("version {} has no certificate after {wait_max:?} at rest", version.0);
                 return self.report(

@@ -128,6 +128,11 @@ impl Trace {
         self.with(|lines| lines.story.lines.iter().rev().find_map(acceptor))
     }
 
+    /// See [`Story::has_gone_back`].
+    pub fn has_gone_back(&self, session: SessionId, version: SystemVersion) -> bool {
+        self.with(|lines| lines.story.has_gone_back(session, version))
+    }
+
     /// Ends the story; what happens afterwards is no part of it.
     pub fn end(&self) -> Story {
         self.with(|lines| std::mem::take(&mut lines.story))
@@ -206,6 +211,29 @@ impl Story {
             Line::Frame { at, frame, .. } => Some((*at, &**frame)),
             Line::Event(_) | Line::Note { .. } => None,
         })
+    }
+
+    /// Whether a session has begun one life twice. Only a store that forgets a takeover lets it.
+    pub fn has_repeated_a_life(&self, session: SessionId) -> bool {
+        self.lives(session)
+            .any(|life| self.lives(session).filter(|other| *other == life).count() > 1)
+    }
+
+    /// Whether a session that is at this version has been in the same life once before, or in a later one.
+    pub fn has_gone_back(&self, session: SessionId, version: SystemVersion) -> bool {
+        self.lives(session).filter(|life| *life >= life_of(version.0)).count() > 1
+    }
+
+    /// In the order in which they began.
+    fn lives(&self, of: SessionId) -> impl Iterator<Item = u64> {
+        let restored =
+            self.lines.iter().filter_map(move |line| match line {
+                Line::Event(Record {
+                    event: Event::SessionRestored { session, life, .. }, ..
+                }) if *session == of => Some(*life),
+                _ => None,
+            });
+        [0].into_iter().chain(restored)
     }
 
     fn lines_of(&self, session: &str) -> impl Iterator<Item = &Line> {

@@ -115,6 +115,31 @@ fn two_liars_of_four_are_too_many_and_the_judge_says_so() {
     check_found(&run(&planned(4, &[(0, "silence"), (1, "silence")], ""), 1), "has no certificate");
 }
 
+/// Safe, but not what one would wish: the session should begin a life that no witness has seen.
+#[test]
+fn a_session_whose_takeover_the_store_forgets_gets_no_certificate_for_versions_that_it_repeats() {
+    let faults = "{ at: 200 ms, kind: crash }, { at: 280 ms, kind: store_loses_latest }, \
+                  { at: 280100us, kind: crash }";
+    let outcome = run(&planned(4, &[], faults).replace("every: 70", "every: 20"), 1);
+    assert_eq!(outcome.findings.violations, []);
+    assert!(
+        outcome.trace.contains("gives up: the store has forgotten a life"),
+        "{}",
+        outcome.trace
+    );
+}
+
+/// The update waits for a checkpoint. The worker fails while it announces votes, and then the checkpoint turns out lost.
+#[test]
+fn an_update_is_answered_if_the_store_fails_it_after_its_session_has_ended() {
+    let losses = [377, 613, 804, 904]
+        .map(|at| format!("{{ at: {at} ms, kind: store_loses_all }}, "))
+        .concat();
+    let faults = losses
+        + "{ at: 255 ms, kind: store_down, lasts: 248 ms }, { at: 742 ms, kind: worker_panic }";
+    assert_eq!(run(&planned(4, &[], &faults), 1).findings.violations, []);
+}
+
 #[test]
 fn a_world_whose_certificates_cannot_be_judged_is_refused() {
     for (from, to, expected) in [
