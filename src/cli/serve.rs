@@ -1,6 +1,7 @@
 //! `weir serve`: a node and its HTTP server, until a signal ends them.
 
 mod access;
+mod agents;
 mod keeping;
 mod validating;
 
@@ -92,6 +93,9 @@ pub struct ServeArguments {
     /// The private key of that certificate, a PEM file
     #[arg(long, value_name = "FILE", env = "WEIR_TLS_KEY", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
+    /// Only these agents may report costs, and they must sign: {"agents": [{"node_id": NAME, "public_key": HEX}]}
+    #[arg(long, value_name = "FILE", env = "WEIR_AGENTS")]
+    agents: Option<PathBuf>,
     /// Write down what the server does, 1 GB at most, for `weir report`; what an earlier one wrote there is kept
     /// beside it, with .old at the end of its name
     #[arg(long, value_name = "FILE.ndjson", env = "WEIR_RECORD")]
@@ -253,7 +257,11 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         return code;
     }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let (node, mut http) = arguments.settings(cores);
+    let (mut node, mut http) = arguments.settings(cores);
+    match arguments.agents.as_deref().map(agents::read).transpose() {
+        Ok(agents) => node.agents = agents,
+        Err(code) => return code,
+    }
     let address = http.bind;
     match arguments.tls() {
         Ok(tls) => http.tls = tls,

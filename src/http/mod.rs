@@ -4,6 +4,7 @@
 mod abortable_body;
 pub mod access;
 mod address;
+mod agents;
 mod body;
 mod certificate;
 mod coding;

@@ -4,6 +4,7 @@
 //! `tests/it/http/contract.rs` checks two things against this description: all that the tests' clients read, and
 //! every JSON body that the server accepts from them.
 
+mod agents;
 mod costs;
 pub mod guide;
 mod node;
@@ -30,6 +31,7 @@ pub static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
         solving::describe(&mut components),
         sessions::describe(&mut components),
         costs::describe(&mut components),
+        agents::describe(&mut components),
         tools::describe(&mut components),
         node::describe(&mut components),
     ];

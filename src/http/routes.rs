@@ -7,7 +7,7 @@ use actix_web::{HttpRequest, ResponseError, Route};
 
 use crate::http::error::{HttpProblem, method_not_allowed};
 use crate::http::{
-    certificate, costs, entries, examples, openapi, pages, picture, sessions, solution,
+    agents, certificate, costs, entries, examples, openapi, pages, picture, sessions, solution,
     solve_stream, swarm, verify, websocket,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -84,6 +84,12 @@ fn resources() -> Vec<Resource> {
         resource(
             "/api/v1/swarm/costs",
             vec![(Method::POST, web::post().to(costs::of_any_session))],
+        ),
+        resource("/api/v1/swarm/join", vec![(Method::POST, web::post().to(agents::join))]),
+        resource("/api/v1/swarm/agents", vec![(Method::GET, web::get().to(agents::list))]),
+        resource(
+            "/api/v1/swarm/agents/{node_id}",
+            vec![(Method::DELETE, web::delete().to(agents::remove))],
         ),
         resource("/api/v1/status", vec![(Method::GET, web::get().to(sessions::node_status))]),
         resource("/api/v1/status/{id}", vec![(Method::GET, web::get().to(sessions::status))]),

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use crate::ids::{SessionId, WorkerId};
 use crate::policy::access::Tenant;
 use crate::policy::admission::{Overload, Room};
+use crate::policy::roster::{Roster, RosterChange};
 use crate::policy::scheduling::Lane;
 use crate::protocol::record::Checkpoint;
 use crate::protocol::status::{NodeStatus, SessionStatus};
@@ -220,6 +221,14 @@ pub struct RefreshPeers {
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct RevokeLease(pub Contact);
+
+/// Node → SessionStore: the agents of a tenant, after this change.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<Roster, StorageFault>")]
+pub struct AskRoster {
+    pub tenant: Tenant,
+    pub change: Option<RosterChange>,
+}
 
 /// Node → SessionStore: the sessions of which something is kept.
 #[derive(Debug, Clone, Copy, Message)]

@@ -5,6 +5,7 @@
 //! So each worker keeps an address of its own. The directory keeps a session's handle until nothing of that session
 //! is out.
 
+mod agents;
 mod drift_detector;
 mod failover_supervisor;
 mod feeds;
@@ -27,6 +28,8 @@ use futures_util::future::{LocalBoxFuture, OptionFuture, join};
 use tokio::sync::Semaphore;
 
 use crate::ids::{NodeId, SessionId, WorkerId};
+pub use crate::node::agents::AgentError;
+use crate::node::agents::Agents;
 use crate::node::drift_detector::DriftDetector;
 use crate::node::failover_supervisor::FailoverSupervisor;
 pub use crate::node::feeds::Published;
@@ -164,6 +167,7 @@ struct Parts {
     streams_max: usize,
     /// The one place for making a picture.
     pictures: Semaphore,
+    agents: Agents,
 }
 
 /// Where a node keeps its sessions.
@@ -313,6 +317,7 @@ impl Node {
             streams: Arc::new(Semaphore::new(streams_max.min(Semaphore::MAX_PERMITS))),
             streams_max,
             pictures: Semaphore::new(1),
+            agents: Agents::new(config.agents.clone()),
         };
         let node =
             Self { parts: Arc::new(parts), caller: Caller::anybody(), hops: 0, totals: None };

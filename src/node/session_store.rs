@@ -14,11 +14,12 @@ use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecip
 
 use crate::ids::{PublicKey, SessionId};
 use crate::node::messages::{
-    CloseStore, LetGo, ListKept, ListOrphans, RefreshPeers, Release, RevokeLease, SessionReplaced,
-    SettleStore, TakeUp,
+    AskRoster, CloseStore, LetGo, ListKept, ListOrphans, RefreshPeers, Release, RevokeLease,
+    SessionReplaced, SettleStore, TakeUp,
 };
 use crate::policy::durability::{self, AtWork, Durability};
 use crate::policy::ownership::Tenure;
+use crate::policy::roster::Roster;
 use crate::protocol::record::{UpdateRecord, closing_to_bytes, with_cursors};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
@@ -540,6 +541,17 @@ impl Handler<RevokeLease> for SessionStore {
             // Where that fails, the lease runs out by itself.
             let _ = self.storage.revoke_lease(address.socket, key);
         }
+    }
+}
+
+impl Handler<AskRoster> for SessionStore {
+    type Result = Result<Roster, StorageFault>;
+
+    fn handle(&mut self, ask: AskRoster, _: &mut Self::Context) -> Self::Result {
+        self.at_work.begin(self.now());
+        let roster = self.storage.roster(&ask.tenant, ask.change);
+        self.at_work.end();
+        roster
     }
 }
 

@@ -32,11 +32,12 @@ pub enum Invariant {
     MinoritiesAreSilent,
     StreamsGoOn,
     RequestsTakeOneHop,
+    FalseReportsAreMasked,
     ExpectationsAreMet,
 }
 
 impl Invariant {
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::AcknowledgedUpdatesCount,
         Self::UpdatesCountOnce,
         Self::DecisionsAgree,
@@ -63,6 +64,7 @@ impl Invariant {
         Self::MinoritiesAreSilent,
         Self::StreamsGoOn,
         Self::RequestsTakeOneHop,
+        Self::FalseReportsAreMasked,
         Self::ExpectationsAreMet,
     ];
 
@@ -95,6 +97,7 @@ impl Invariant {
             Self::MinoritiesAreSilent => "minorities-are-silent",
             Self::StreamsGoOn => "streams-go-on",
             Self::RequestsTakeOneHop => "requests-take-one-hop",
+            Self::FalseReportsAreMasked => "false-reports-are-masked",
             Self::ExpectationsAreMet => "expectations-are-met",
         }
     }
@@ -169,6 +172,9 @@ impl Invariant {
                 "A stream goes on as long as its session and the listener's own node do."
             }
             Self::RequestsTakeOneHop => "What was relayed is never relayed again.",
+            Self::FalseReportsAreMasked => {
+                "A minority of agents cannot move a merged cost beyond what the honest ones report."
+            }
             Self::ExpectationsAreMet => {
                 "What a scenario expects happens in its time, and what it does not expect never."
             }
@@ -192,7 +198,7 @@ mod tests {
     fn each_has_a_name_and_a_sentence_of_its_own() {
         let codes: BTreeSet<&str> = Invariant::ALL.into_iter().map(Invariant::code).collect();
         let said: BTreeSet<&str> = Invariant::ALL.into_iter().map(Invariant::sentence).collect();
-        assert_eq!((codes.len(), said.len()), (27, 27));
+        assert_eq!((codes.len(), said.len()), (Invariant::ALL.len(), Invariant::ALL.len()));
         assert!(said.iter().all(|sentence| sentence.ends_with('.')));
     }
 }

@@ -6,12 +6,16 @@ mod arrays;
 mod edits;
 mod lines;
 mod receipt;
+mod report;
 pub mod schema;
 mod update;
 
 pub use answer::{CostAnswer, Tally, write_answer, write_answers, write_end};
+pub(super) use edits::{ignore, missing};
 pub use lines::{Line, LineBuffer};
 pub use receipt::Receipt;
+pub use report::signed_bytes;
+pub(super) use update::name_of;
 pub use update::{CostUpdate, Reach, Target};
 
 use crate::ids::SessionId;
@@ -102,7 +106,8 @@ impl Array {
         let mut read = CostUpdate::read(reader, session)?;
         match &mut read {
             Ok(update) => {
-                self.edits += update.delta.len();
+                self.edits +=
+                    update.delta.len() + update.report.as_ref().map_or(0, |it| it.costs.len());
                 self.warned += usize::from(!update.receipt.warnings.is_empty());
                 if self.warned > WARNED_MAX {
                     update.receipt.warnings = vec![];

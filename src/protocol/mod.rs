@@ -2,6 +2,7 @@
 //! type converts to and from the domain in its own file. No I/O.
 
 pub mod access_file;
+pub mod agents;
 pub mod announcement;
 pub mod certificate;
 pub mod certification;

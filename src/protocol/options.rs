@@ -18,7 +18,7 @@ use crate::solver::change_tracker::XPartialMax;
 use crate::solver::options::{OptionFault, SolveOptions, UnknownName};
 
 /// Every option there is.
-const OPTIONS: [&str; 20] = [
+const OPTIONS: [&str; 21] = [
     "method",
     "tolerance",
     "max_iterations",
@@ -35,6 +35,7 @@ const OPTIONS: [&str; 20] = [
     "flush_interval_ms",
     "linger_ms",
     "feeds",
+    "cost_aggregation",
     "live",
     "swarm_enabled",
     "verification_enabled",
@@ -101,6 +102,7 @@ impl RequestOptions {
                 read_feeds(reader, &mut stream.feeds)?;
                 stream.live |= !stream.feeds.is_empty();
             }
+            "cost_aggregation" => set(&mut stream.cost_aggregation, named(reader)?),
             "live" => stream.live |= reader.boolean()?.unwrap_or(false),
             "swarm_enabled" => {
                 set(&mut stream.swarm_enabled, reader.boolean()?);

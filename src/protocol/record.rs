@@ -7,6 +7,7 @@ mod feeds;
 pub use feeds::{feed_update_from_bytes, feed_update_to_bytes, split_cursors, with_cursors};
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -15,7 +16,10 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{FrameSequence, SessionId, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
 use crate::policy::announcing::UpdateEvery;
+use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotence::{AcceptedUpdates, Counted, Forgotten, RecentIds};
+use crate::policy::reports::{CostReport, Reports};
+use crate::policy::roster::Roster;
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
@@ -50,12 +54,16 @@ pub struct Checkpoint {
     pub version: SystemVersion,
     /// The updates that are in the system.
     pub accepted: AcceptedUpdates,
+    pub reports: Reports,
 }
 
 /// An update that was accepted.
 #[derive(Debug, Clone, PartialEq)]
 pub struct UpdateRecord {
+    /// What it has changed in the system.
     pub delta: CostDelta,
+    /// The report that was merged into that change.
+    pub report: Option<Box<CostReport>>,
     pub source: Option<UpdateSource>,
     /// The version that it made.
     pub version: SystemVersion,
@@ -82,6 +90,7 @@ const FORMAT: u8 = 3;
 const SESSION: u8 = b's';
 const UPDATES: u8 = b'u';
 const CLOSING: u8 = b'c';
+const ROSTER: u8 = b'a';
 const DIGEST_BYTES: usize = 16;
 const HEAD_BYTES: usize = 2 + DIGEST_BYTES;
 
@@ -107,10 +116,20 @@ struct SessionText<'a> {
 /// their defaults: a node of an earlier version then reads the record, and refuses one that it would misunderstand.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Additions {
+struct Additions<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     feeds: Vec<FeedCursor>,
     swarm_enabled: bool,
+    cost_aggregation: CostAggregation,
+    reports: Cow<'a, Reports>,
+}
+
+/// The same behind a record of updates.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct UpdateAdditions<'a> {
+    /// By the versions that they made.
+    reports: BTreeMap<SystemVersion, Cow<'a, CostReport>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -176,6 +195,7 @@ impl Checkpoint {
             x: engine.solution().to_vec(),
             version: SystemVersion::default(),
             accepted: AcceptedUpdates::default(),
+            reports: Reports::default(),
         }
     }
 }
@@ -184,7 +204,7 @@ impl SessionRecord {
     /// O(nnz).
     pub fn to_bytes(&self) -> Vec<u8> {
         let Self { session, tenant, opened_at, is_attached, options, stream, checkpoint } = self;
-        let Checkpoint { matrix, rhs, x, version, accepted } = checkpoint;
+        let Checkpoint { matrix, rhs, x, version, accepted, reports } = checkpoint;
         let pointers = matrix.indptr().into_raw_storage().into();
         let numbers = accepted.numbers().map(|(node, at, counted)| (node.into(), at, counted));
         let numbers = numbers.collect();
@@ -207,13 +227,13 @@ impl SessionRecord {
             ids: Cow::Borrowed(accepted.ids()),
         };
         let room = 16 * matrix.nnz() + 24 * rhs.len() + 1_024;
-        let additions =
-            Additions { feeds: stream.feeds.clone(), swarm_enabled: stream.swarm_enabled };
-        if additions == Additions::default() {
-            return sealed(SESSION, &(text, tenant.as_str()), room);
-        }
-        let additions = rmp_serde::to_vec_named(&additions).expect("a Vec takes everything");
-        sealed(SESSION, &(text, tenant.as_str(), serde_bytes::Bytes::new(&additions)), room)
+        let additions = Additions {
+            feeds: stream.feeds.clone(),
+            swarm_enabled: stream.swarm_enabled,
+            cost_aggregation: stream.cost_aggregation,
+            reports: Cow::Borrowed(reports),
+        };
+        sealed_with(SESSION, &(text, tenant.as_str()), &additions, room)
     }
 
     /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(nnz).
@@ -230,11 +250,7 @@ impl SessionRecord {
             [] => (Tenant::default(), rest),
             rest => read_first(rest).map(|(name, rest)| (Tenant::new(name), rest))?,
         };
-        let additions = match rest {
-            [] => Additions::default(),
-            rest => rmp_serde::from_slice(whole(read_first(rest)?)?)
-                .map_err(|fault| RecordFault::Unreadable(fault.to_string()))?,
-        };
+        let mut additions: Additions<'_> = additions_of(rest)?;
         let n = text.rhs.len();
         let [pointers, indices] = [text.pointers, text.indices].map(Cow::into_owned);
         let matrix = CsrMatrix::try_new((n, n), pointers, indices, text.values.into_owned());
@@ -251,6 +267,7 @@ impl SessionRecord {
             x,
             version: SystemVersion(text.version),
             accepted: AcceptedUpdates::of(numbers, forgotten, text.ids.into_owned()),
+            reports: std::mem::take(&mut additions.reports).into_owned(),
         };
         Ok(Self {
             session,
@@ -281,12 +298,34 @@ pub fn closing_from_bytes(session: SessionId, bytes: &[u8]) -> Result<FrameSeque
     }
 }
 
+/// The agents of a tenant, for a store that keeps them as one record. O(agents).
+pub fn roster_to_bytes(roster: &Roster) -> Vec<u8> {
+    sealed(ROSTER, roster, 64 * roster.0.len())
+}
+
+/// Reads what [`roster_to_bytes`] wrote. O(agents).
+///
+/// # Errors
+/// See [`RecordFault`].
+pub fn roster_from_bytes(bytes: &[u8]) -> Result<Roster, RecordFault> {
+    opened(ROSTER, bytes)
+}
+
 impl UpdateRecord {
     /// Updates of one session that came one after the other, as one record. O(edits).
     pub fn to_bytes(session: SessionId, updates: &[Self]) -> Vec<u8> {
         let edits: usize = updates.iter().map(|update| update.delta.len()).sum();
+        let reports = updates
+            .iter()
+            .filter_map(|it| Some((it.version, Cow::Borrowed(it.report.as_deref()?))));
+        let additions = UpdateAdditions { reports: reports.collect() };
         let updates = updates.iter().map(UpdateText::of).collect();
-        sealed(UPDATES, &UpdatesText { session: session.bits(), updates }, 24 * edits + 64)
+        sealed_with(
+            UPDATES,
+            &UpdatesText { session: session.bits(), updates },
+            &additions,
+            24 * edits + 64,
+        )
     }
 
     /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(edits).
@@ -294,11 +333,17 @@ impl UpdateRecord {
     /// # Errors
     /// See [`RecordFault`].
     pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Vec<Self>, RecordFault> {
-        let text: UpdatesText = opened(UPDATES, bytes)?;
+        let (text, rest): (UpdatesText, _) = opened_in_part(UPDATES, bytes)?;
         if text.session != session.bits() {
             return Err(RecordFault::Misplaced);
         }
-        text.updates.into_iter().map(UpdateText::read).collect()
+        let UpdateAdditions { mut reports } = additions_of(rest)?;
+        let read = |text: UpdateText| {
+            let report =
+                reports.remove(&SystemVersion(text.version)).map(|it| Box::new(it.into_owned()));
+            Ok(Self { report, ..text.read()? })
+        };
+        text.updates.into_iter().map(read).collect()
     }
 }
 
@@ -311,6 +356,29 @@ fn sealed(kind: u8, payload: &impl Serialize, room: usize) -> Vec<u8> {
     let digest = digest_of(&record);
     record[2..HEAD_BYTES].copy_from_slice(&digest);
     record
+}
+
+/// The same with additions behind the payload, unless all of them have their defaults.
+fn sealed_with<A: Serialize + Default + PartialEq>(
+    kind: u8,
+    payload: &impl Serialize,
+    additions: &A,
+    room: usize,
+) -> Vec<u8> {
+    if *additions == A::default() {
+        return sealed(kind, payload, room);
+    }
+    let additions = rmp_serde::to_vec_named(additions).expect("a Vec takes everything");
+    sealed(kind, &(payload, serde_bytes::Bytes::new(&additions)), room + additions.len())
+}
+
+/// The additions in the bytes that follow a payload.
+fn additions_of<'a, A: Deserialize<'a> + Default>(rest: &'a [u8]) -> Result<A, RecordFault> {
+    match rest {
+        [] => Ok(A::default()),
+        rest => rmp_serde::from_slice(whole(read_first(rest)?)?)
+            .map_err(|fault| RecordFault::Unreadable(fault.to_string())),
+    }
 }
 
 fn opened<'a, T: Deserialize<'a>>(kind: u8, record: &'a [u8]) -> Result<T, RecordFault> {
@@ -417,6 +485,7 @@ impl StreamText {
             linger,
             live,
             feeds: _,
+            cost_aggregation: _,
             swarm_enabled: _,
             verification_enabled,
             verification_interval,
@@ -440,7 +509,7 @@ impl StreamText {
         }
     }
 
-    fn read(self, additions: &Additions) -> StreamOptions {
+    fn read(self, additions: &Additions<'_>) -> StreamOptions {
         StreamOptions {
             time_budget: self.time_budget,
             x_partial_max: self.x_partial_max.map_or(XPartialMax::All, XPartialMax::AtMost),
@@ -450,6 +519,7 @@ impl StreamText {
             linger: self.linger,
             live: self.live,
             feeds: additions.feeds.clone(),
+            cost_aggregation: additions.cost_aggregation,
             swarm_enabled: additions.swarm_enabled,
             verification_enabled: self.verification_enabled,
             verification_interval: self.verification_interval,
@@ -459,7 +529,7 @@ impl StreamText {
 
 impl UpdateText {
     fn of(update: &UpdateRecord) -> Self {
-        let UpdateRecord { delta, source, version } = update;
+        let UpdateRecord { delta, report: _, source, version } = update;
         let rhs = delta.rhs().iter().map(|edit| EditText {
             place: edit.place.row as u64,
             change: ChangeText::of(edit.change),
@@ -491,7 +561,7 @@ impl UpdateText {
             delta.edit_entry(index(row)?, index(col)?, change.read(), old_value);
         }
         let version = SystemVersion(self.version);
-        Ok(UpdateRecord { delta, source: self.source, version })
+        Ok(UpdateRecord { delta, report: None, source: self.source, version })
     }
 }
 
@@ -551,6 +621,7 @@ mod tests {
                 rhs,
                 version: SystemVersion(17),
                 accepted,
+                reports: Reports::default(),
             },
         }
     }
@@ -563,8 +634,9 @@ mod tests {
         let key = UpdateKey::Id("x".into());
         let source = UpdateSource { node: "é".to_owned(), key, sent_at: Some(i64::MAX) };
         let version = SystemVersion(18);
-        let named = UpdateRecord { delta, source: Some(source), version };
+        let named = UpdateRecord { delta, report: None, source: Some(source), version };
         let empty = UpdateRecord {
+            report: None,
             delta: CostDelta::default(),
             source: None,
             version: SystemVersion(u64::MAX),

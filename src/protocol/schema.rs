@@ -213,7 +213,10 @@ fn join(mut form: Map<String, Value>, part: &Map<String, Value>) -> Map<String, 
     for (key, value) in part {
         match (form.get_mut(key), value) {
             (Some(Value::Object(all)), Value::Object(more)) => all.extend(more.clone()),
-            (Some(Value::Array(all)), Value::Array(more)) => all.extend(more.iter().cloned()),
+            (Some(Value::Array(all)), Value::Array(more)) => {
+                all.retain(|item| !more.contains(item));
+                all.extend(more.iter().cloned());
+            }
             (Some(_), _) => {}
             (None, _) => drop(form.insert(key.clone(), value.clone())),
         }

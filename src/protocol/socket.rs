@@ -27,6 +27,7 @@ pub enum MessageKind {
     Subscribe,
     Unsubscribe,
     CostUpdate,
+    CostReport,
     Verify,
     Cancel,
     Authorize,
@@ -34,21 +35,23 @@ pub enum MessageKind {
 }
 
 impl MessageKind {
-    const NAMES: [&str; 8] = [
+    const NAMES: [&str; 9] = [
         "solve_request",
         "subscribe",
         "unsubscribe",
         "cost_update",
+        "cost_report",
         "verify",
         "cancel",
         "authorize",
         "ping",
     ];
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::SolveRequest,
         Self::Subscribe,
         Self::Unsubscribe,
         Self::CostUpdate,
+        Self::CostReport,
         Self::Verify,
         Self::Cancel,
         Self::Authorize,

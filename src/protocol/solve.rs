@@ -195,6 +195,9 @@ impl Members {
 
     /// Reads a member of `flow_nexus`.
     fn read_of_swarm(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+        if name == "cost_aggregation" {
+            return self.options.read(reader, name);
+        }
         if name != "swarm_topology" {
             self.options.warnings.push(not_acted_on(reader));
             return reader.skip();

@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use crate::policy::announcing::UpdateEvery;
+use crate::policy::cost_merge::CostAggregation;
 use crate::policy::verification;
 use crate::protocol::feeds::FeedCursor;
 use crate::solver::change_tracker::XPartialMax;
@@ -29,6 +30,8 @@ pub struct StreamOptions {
     pub live: bool,
     /// The feeds that a live session follows, and how far it has read each.
     pub feeds: Vec<FeedCursor>,
+    /// How the reports of agents are merged.
+    pub cost_aggregation: CostAggregation,
     /// Whether validators certify its solved states. Only a live session has it.
     pub swarm_enabled: bool,
     /// Whether the session checks its states unasked: the one that it calls solved in full, others by rows
@@ -49,6 +52,7 @@ impl Default for StreamOptions {
             linger: None,
             live: false,
             feeds: vec![],
+            cost_aggregation: CostAggregation::default(),
             swarm_enabled: false,
             verification_enabled: true,
             verification_interval: verification::INTERVAL,

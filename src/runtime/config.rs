@@ -1,9 +1,11 @@
 //! The settings of a node, with the plan's figures as defaults. `cli` reads them from flags and
 //! environment; nobody else does.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::policy::durability::Durability;
+use crate::policy::roster::Roster;
 
 /// How a node uses its machine and what it allows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +46,8 @@ pub struct NodeConfig {
     pub ended_session_retention: Duration,
     /// A session that was opened for its listener and restored waits this long for it to come back.
     pub linger: Duration,
+    /// With a list, only these agents may report, and they must sign.
+    pub agents: Option<Arc<Roster>>,
     /// When accepted changes are kept, where a store was given.
     pub durability: Durability,
     /// Streams get this long to take their end frames when the node shuts down (plan 1.4).
@@ -72,6 +76,7 @@ impl NodeConfig {
             parkable_after: Duration::from_secs(10),
             ended_session_retention: Duration::from_secs(600),
             linger: Duration::from_secs(60),
+            agents: None,
             durability: Durability::Interval(Duration::from_millis(50)),
             drain_limit: Duration::from_secs(30),
         }

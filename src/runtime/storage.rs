@@ -13,6 +13,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{PublicKey, SessionId};
+use crate::policy::access::Tenant;
+use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::{FeedFault, FeedLog};
 
@@ -158,6 +160,16 @@ pub trait Storage: Send {
     /// # Errors
     /// It cannot be read, or the counting would not outlast the process.
     fn take_up(&mut self, session: SessionId, from_others: bool) -> Result<TakenUp, StorageFault>;
+
+    /// The agents of a tenant, after a change if one is given. Of two nodes that add one name, the first wins. O(agents).
+    ///
+    /// # Errors
+    /// It cannot be read, or the change would not outlast the process.
+    fn roster(
+        &mut self,
+        tenant: &Tenant,
+        change: Option<RosterChange>,
+    ) -> Result<Roster, StorageFault>;
 
     /// Lets go of a session that was taken up and cannot go on here, so that another node may try.
     ///

@@ -182,7 +182,7 @@ impl Log {
         effects: &mut Vec<Effect>,
     ) -> bool {
         // An update without edits waits as long as any other.
-        let edits: usize = changes.iter().map(|change| change.delta.len().max(1)).sum();
+        let edits: usize = changes.iter().map(|change| change.edits().max(1)).sum();
         let (pending, pending_max) = (self.waiting_edits, WAITING_EDITS_MAX);
         if pending > 0 && pending + edits > pending_max {
             let full = CostsUnavailable::TooManyPending { pending, pending_max };
@@ -349,8 +349,9 @@ impl Log {
     /// Gives the store the whole session, in the place of all before it.
     pub fn keep_session(&mut self, record: SessionRecord, now: Moment, effects: &mut Vec<Effect>) {
         let store = &mut self.store;
-        let Checkpoint { matrix, rhs, .. } = &record.checkpoint;
-        store.checkpoint_bytes = 12 * matrix.nnz() as u64 + 20 * rhs.len() as u64;
+        let Checkpoint { matrix, rhs, reports, .. } = &record.checkpoint;
+        store.checkpoint_bytes =
+            12 * matrix.nnz() as u64 + 20 * rhs.len() as u64 + reports.memory_bytes();
         (store.logged_bytes, store.wants_checkpoint) = (0, false);
         store.bytes_out += store.checkpoint_bytes;
         let ticket = store.next_ticket(0, now);
@@ -371,12 +372,16 @@ impl Log {
         effects: &mut Vec<Effect>,
     ) {
         const EDIT_BYTES: usize = 24;
+        const REPORT_BYTES: usize = 256;
         let store = &mut self.store;
         if updates.is_empty() && cursors.is_empty() || store.base.is_none() {
             return;
         }
         let edits: usize = updates.iter().map(|update| update.delta.len().max(1)).sum();
         store.logged_bytes += (EDIT_BYTES * (edits + updates.len() + cursors.len())) as u64;
+        let reports = updates.iter().filter_map(|update| update.report.as_ref());
+        store.logged_bytes +=
+            reports.map(|it| (REPORT_BYTES + EDIT_BYTES * it.costs.len()) as u64).sum::<u64>();
         let is_long = durability::wants_checkpoint(store.logged_bytes, store.checkpoint_bytes);
         // Not before the last one has been written.
         store.wants_checkpoint |= is_long && store.bytes_out == 0;

@@ -15,6 +15,7 @@ use crate::policy::admission::Overload;
 use crate::policy::correcting::Drift;
 use crate::policy::durability::Persistence;
 use crate::policy::idempotence::AcceptedUpdates;
+use crate::policy::reports::Reports;
 use crate::policy::residuals::{Observation, ResidualHistory};
 use crate::protocol::certification::{CertificateRequest, Certification, SwarmConsensus};
 use crate::protocol::feeds::FeedCursor;
@@ -50,6 +51,7 @@ pub struct Restored {
     /// The version of its system, as it was counted before.
     pub kept_version: SystemVersion,
     pub accepted: AcceptedUpdates,
+    pub reports: Reports,
     /// Its last frame, where it was closed in order: then nobody has missed any.
     pub closed_with: Option<FrameSequence>,
     pub opened_at: Timestamp,

@@ -59,7 +59,7 @@ pub fn restore(
     let updates =
         updates_of(session, record.checkpoint.version, updates, &mut record.stream.feeds)?;
     let SessionRecord { tenant, opened_at, is_attached, options, stream, checkpoint, .. } = record;
-    let Checkpoint { matrix, rhs, x, version, mut accepted } = checkpoint;
+    let Checkpoint { matrix, rhs, x, version, mut accepted, mut reports } = checkpoint;
     let system = LinearSystem::new(matrix, rhs).map_err(|faults| {
         RestoreFault::System(faults.first().map_or_else(String::new, ToString::to_string))
     })?;
@@ -69,7 +69,10 @@ pub fn restore(
             .map_err(|fault| RestoreFault::System(fault.to_string()))?,
     };
     let kept_version = updates.last().map_or(version, |update| update.version);
-    for UpdateRecord { source, version, delta } in updates {
+    for UpdateRecord { source, version, delta, report } in updates {
+        if let Some(report) = report {
+            reports.record(&report, version);
+        }
         if let Some(source) = source {
             accepted.remember(source, Counted::of(&delta, version));
         }
@@ -80,6 +83,7 @@ pub fn restore(
         x: x.clone(),
         version: SystemVersion(durability::first_number(kept.life)),
         accepted: accepted.clone(),
+        reports: reports.clone(),
     });
     let prepared = PreparedSession::again(system, x, options, stream);
     let mut prepared = prepared.map_err(|refused| RestoreFault::Engine(refused.to_string()))?;
@@ -94,6 +98,7 @@ pub fn restore(
         life: kept.life,
         kept_version,
         accepted,
+        reports,
         closed_with: closing,
         opened_at,
         age,

@@ -18,7 +18,9 @@ use std::time::Duration;
 
 use crate::ids::SystemVersion;
 use crate::policy::announcing::{SinceAnnounced, UpdateEvery};
+use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotence::AcceptedUpdates;
+use crate::policy::reports::Reports;
 use crate::policy::scheduling::{self, Lane, QuantumBudget};
 use crate::protocol::record::UpdateRecord;
 use crate::runtime::moment::Moment;
@@ -62,7 +64,7 @@ pub struct Solve {
     /// Does no more than answer what is asked of its state.
     is_retired: bool,
     /// The version of the system that it began with, and the updates that were in it.
-    origin: (SystemVersion, AcceptedUpdates),
+    origin: (SystemVersion, AcceptedUpdates, Reports),
 }
 
 /// What the next step will be.
@@ -113,8 +115,13 @@ impl Solve {
     }
 
     /// The system that it begins with counts as this version and has these updates in it.
-    pub fn begin_from_version(&mut self, version: SystemVersion, accepted: AcceptedUpdates) {
-        self.origin = (version, accepted);
+    pub fn begin_from_version(
+        &mut self,
+        version: SystemVersion,
+        accepted: AcceptedUpdates,
+        reports: Reports,
+    ) {
+        self.origin = (version, accepted, reports);
     }
 
     /// Frees all that only further work would need: from now on questions about rows are answered and
@@ -205,7 +212,8 @@ impl Solve {
         stopwatch: &mut Stopwatch,
         unwanted: &AtomicBool,
     ) -> QuantumReport {
-        let QuantumInput { now, changes, questions, set_up, correction, recording } = input;
+        let QuantumInput { now, changes, aggregation, questions, set_up, correction, recording } =
+            input;
         if self.is_retired {
             let answers = self.answer_all(questions, stopwatch, unwanted);
             return QuantumReport { answers, took: stopwatch.elapsed(), ..Default::default() };
@@ -216,7 +224,8 @@ impl Solve {
         }
         let lane = self.lane();
         let mut updates = recording.updates.then(Vec::new);
-        let (verdicts, accepted) = self.accept(changes, updates.as_mut(), now, stopwatch);
+        let (verdicts, accepted) =
+            self.accept(changes, aggregation, updates.as_mut(), now, stopwatch);
         let updates = updates.unwrap_or_default();
         let checkpoint = recording.checkpoint.then(|| Box::new(self.checkpoint()));
         if checkpoint.is_some() {
@@ -293,6 +302,7 @@ impl Solve {
     fn accept(
         &mut self,
         changes: Vec<SourcedDelta>,
+        aggregation: CostAggregation,
         mut updates: Option<&mut Vec<UpdateRecord>>,
         now: Moment,
         stopwatch: &mut Stopwatch,
@@ -302,10 +312,12 @@ impl Solve {
             return (vec![], accepted);
         }
         let live = self.become_live();
-        let edits: usize = changes.iter().map(|change| change.delta.len()).sum();
+        let edits: usize = changes.iter().map(SourcedDelta::edits).sum();
         let verdicts = changes
             .into_iter()
-            .map(|change| live.accept(change, &mut accepted, updates.as_deref_mut(), now))
+            .map(|change| {
+                live.accept(change, aggregation, &mut accepted, updates.as_deref_mut(), now)
+            })
             .collect();
         let next = live.plan_next();
         self.next = next;
@@ -319,9 +331,9 @@ impl Solve {
         if let Keeper::Solving(_) = self.solver.get()
             && let Some(Keeper::Solving(engine)) = self.solver.0.take()
         {
-            let (version, accepted) = std::mem::take(&mut self.origin);
+            let (version, accepted, reports) = std::mem::take(&mut self.origin);
             let live = LiveSolve::of(*engine).expect("a live session is admitted as such");
-            let mut live = live.from_version(version, accepted);
+            let mut live = live.from_version(version, accepted, reports);
             self.next = live.plan_next();
             self.solver.0 = Some(Keeper::Live(Box::new(live)));
         }

@@ -194,7 +194,11 @@ impl State {
             let first = durability::first_number(restored.life);
             (told.sequence, told.system_version) = (FrameSequence(first), SystemVersion(first));
             let accepted = std::mem::take(&mut restored.accepted);
-            solve.begin_from_version(SystemVersion(first), accepted);
+            solve.begin_from_version(
+                SystemVersion(first),
+                accepted,
+                std::mem::take(&mut restored.reports),
+            );
             *restored
         });
         let listener = listener.map(|listener| Subscribe {
@@ -420,6 +424,7 @@ impl State {
             input: QuantumInput {
                 now: self.now,
                 changes,
+                aggregation: self.stream.cost_aggregation,
                 questions,
                 set_up,
                 correction,
@@ -507,11 +512,13 @@ impl State {
 
 /// What a quantum has to do that brings changes alone.
 fn demand_of_changes(solve: &Solve, changes: &[SourcedDelta]) -> Demand {
-    if solve.wants_work() {
+    // A withdrawal does not show how many entries it changes.
+    let withdraws = |change: &SourcedDelta| change.report.as_ref().is_some_and(|it| it.withdraws);
+    if solve.wants_work() || changes.iter().any(withdraws) {
         return Demand::Other;
     }
     let (order, nonzeros) = solve.size();
-    let edits: usize = changes.iter().map(|change| change.delta.len()).sum();
+    let edits: usize = changes.iter().map(SourcedDelta::edits).sum();
     Demand::Changes { entries: (order + nonzeros) as u64, edits: edits as u64 }
 }
 

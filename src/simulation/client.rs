@@ -17,6 +17,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::session::messages::OpenRefused;
 use crate::session::opening::PreparedSession;
+use crate::simulation::agents::Agents;
 use crate::simulation::audit::Audit;
 use crate::simulation::certificates::CertificateAsker;
 use crate::simulation::chronicle::{Operation, Party};
@@ -141,6 +142,21 @@ impl Client {
                 Err(visit) => return visit,
             };
         }
+        let machines = sends_to.map_or(self.machines.clone(), |to| self.machines.beginning_at(to));
+        if let Some(plan) = self.plan.agents.clone() {
+            let agents = Agents {
+                who: self.who.clone(),
+                draws: self.cost_draws.clone(),
+                clock: self.clock.clone(),
+                trace: self.trace.clone(),
+                machines,
+                session,
+                order,
+                known: known.clone(),
+                findings: Rc::clone(&self.findings),
+            };
+            return self.listen_during(agents.report(plan), process, session, frames, &known).await;
+        }
         let Some(costs) = self.plan.costs else {
             return self.listen(process, session, frames, &known, None).await;
         };
@@ -151,7 +167,7 @@ impl Client {
             draws: self.cost_draws.clone(),
             clock: self.clock.clone(),
             trace: self.trace.clone(),
-            machines: sends_to.map_or(self.machines.clone(), |to| self.machines.beginning_at(to)),
+            machines,
             session,
             order,
             returns_after: self.plan.client.returns_after.map(|after| after.0),
@@ -162,15 +178,26 @@ impl Client {
             kept_in: 0,
             findings: Rc::clone(&self.findings),
         };
-        let concluded = Rc::new(tokio::sync::Notify::new());
-        let tell = Rc::clone(&concluded);
-        let comes_back = self.plan.client.returns_after.is_some();
-        let sending = async move {
-            sender.send(costs).await;
-            tell.notify_one();
+        self.listen_during(sender.send(costs), process, session, frames, &known).await
+    }
+
+    /// Listens while changes are sent.
+    async fn listen_during(
+        &mut self,
+        sending: impl Future<Output = ()>,
+        process: Process,
+        session: SessionId,
+        frames: FrameReceiver,
+        known: &KnownSystem,
+    ) -> Visit {
+        let concluded = tokio::sync::Notify::new();
+        let sending = async {
+            sending.await;
+            concluded.notify_one();
         };
-        let concluded = comes_back.then_some(&*concluded);
-        let listening = self.listen(process, session, frames, &known, concluded);
+        let comes_back = self.plan.client.returns_after.is_some();
+        let listening =
+            self.listen(process, session, frames, known, comes_back.then_some(&concluded));
         join(listening, sending).await.0
     }
 

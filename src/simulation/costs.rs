@@ -376,6 +376,7 @@ fn describe(verdict: &CostVerdict) -> String {
             format!("refused: another has had this name since version {}", system_version.0)
         }
         CostVerdict::TooOld(_) => "refused: too old to tell whether it has counted".to_owned(),
+        CostVerdict::Report(refusal) => format!("refused: {refusal:?}"),
         CostVerdict::TooManyIds => "refused: too many ids at a time".to_owned(),
     }
 }

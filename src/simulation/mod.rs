@@ -1,6 +1,8 @@
 //! The same actors under virtual time: a scenario and a seed go in, a trace comes out, the same bytes
 //! every time.
 
+mod agents;
+pub mod agents_plan;
 mod audit;
 mod certificates;
 pub mod chronicle;

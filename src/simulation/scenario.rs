@@ -317,6 +317,7 @@ impl Scenario {
             }
             session.solve_options()?;
             session.check_costs()?;
+            session.check_agents()?;
             session.check_client()?;
         }
         Ok(())

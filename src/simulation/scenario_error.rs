@@ -22,6 +22,8 @@ pub enum ScenarioError {
     Workers,
     #[error("session `{session}`: costs.{member} must be {expected}")]
     Costs { session: String, member: &'static str, expected: &'static str },
+    #[error("session `{session}`: `agents` needs {lack}")]
+    Agents { session: String, lack: &'static str },
     #[error("faults: a node without `store` has no store to fail")]
     NoStore,
     #[error("faults: `{kind}` takes several nodes and a `store`")]
@@ -39,7 +41,7 @@ pub enum ScenarioError {
     #[error("lies take `validators: true` and at least 4 nodes")]
     Lies,
     #[error(
-        "session `{session}`: with `validators` it needs client.returns_after, and neither unnamed updates nor memory_faults"
+        "session `{session}`: with `validators` it needs client.returns_after, and no unnamed updates, memory_faults or agents"
     )]
     UnknownVersions { session: String },
     #[error("link.latency_min is longer than link.latency_max")]

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::policy::announcing::UpdateEvery;
 use crate::protocol::stream_options::StreamOptions;
+use crate::simulation::agents_plan::AgentsPlan;
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::omission::{beside_default, is_default};
 use crate::simulation::scenario_error::ScenarioError;
@@ -58,6 +59,9 @@ pub struct SessionPlan {
     /// Makes the session live: its client sends changes, and leaves when the last one is worked in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub costs: Option<CostsPlan>,
+    /// Makes the session live, in the place of `costs`: agents report to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub agents: Option<AgentsPlan>,
 }
 
 /// A number in a session's memory that becomes another one, with the first quantum that begins after `at`.
@@ -207,11 +211,21 @@ impl SessionPlan {
 
     /// Whether its client learns what has made each version of the system.
     pub(super) fn has_known_versions(&self) -> bool {
-        self.costs.is_none_or(|costs| {
-            costs.unnamed_every == 0
-                && self.memory_faults.is_empty()
-                && self.client.returns_after.is_some()
-        })
+        self.agents.is_none()
+            && self.costs.is_none_or(|costs| {
+                costs.unnamed_every == 0
+                    && self.memory_faults.is_empty()
+                    && self.client.returns_after.is_some()
+            })
+    }
+
+    pub(super) fn check_agents(&self) -> Result<(), ScenarioError> {
+        let lack = self.agents.as_ref().and_then(|agents| match self.client.returns_after {
+            _ if self.costs.is_some() => Some("a session without `costs`"),
+            None => Some("client.returns_after"),
+            Some(_) => agents.lack(),
+        });
+        lack.map_or(Ok(()), |lack| Err(ScenarioError::Agents { session: self.name.clone(), lack }))
     }
 
     pub(super) fn check_costs(&self) -> Result<(), ScenarioError> {
@@ -270,7 +284,12 @@ impl SessionPlan {
             time_budget: self.time_budget.map(|budget| budget.0),
             x_partial_max: XPartialMax::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
-            live: self.costs.is_some(),
+            live: self.costs.is_some() || self.agents.is_some(),
+            cost_aggregation: self
+                .agents
+                .as_ref()
+                .and_then(AgentsPlan::aggregation)
+                .unwrap_or_default(),
             // Who comes back wants to find it.
             linger: self.client.returns_after.map(|_| LINGER),
             ..defaults

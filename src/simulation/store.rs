@@ -12,6 +12,8 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use crate::ids::{NodeId, PublicKey, SessionId};
+use crate::policy::access::Tenant;
+use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{
@@ -31,6 +33,7 @@ struct Contents {
     lease: Option<Duration>,
     sessions: BTreeMap<SessionId, Kept>,
     leases: BTreeMap<NodeId, Lease>,
+    rosters: BTreeMap<Tenant, Roster>,
     /// Who may write for each node: the processes before it are dead.
     processes: BTreeMap<NodeId, u64>,
     /// Those that are on their way, and those that it could still lose; oldest first.
@@ -173,6 +176,7 @@ impl Store {
             lease,
             sessions: BTreeMap::new(),
             leases: BTreeMap::new(),
+            rosters: BTreeMap::new(),
             processes: BTreeMap::new(),
             commits: vec![],
             latency,
@@ -265,6 +269,7 @@ impl Store {
         sessions.into_iter().for_each(|session| contents.note_loss(session));
         contents.sessions.clear();
         contents.leases.clear();
+        contents.rosters.clear();
         contents.commits.clear();
         contents.losses += 1;
     }
@@ -567,6 +572,20 @@ impl Storage for MountedStore {
             updates: updates.values().map(|record| record.to_vec()).collect(),
             is_cut_short: false,
         }))
+    }
+
+    fn roster(
+        &mut self,
+        tenant: &Tenant,
+        change: Option<RosterChange>,
+    ) -> Result<Roster, StorageFault> {
+        let mut contents = self.store.contents();
+        contents.check(self.writer)?;
+        let roster = contents.rosters.entry(tenant.clone()).or_default();
+        if let Some(change) = change {
+            roster.apply(change);
+        }
+        Ok(roster.clone())
     }
 
     fn release(&mut self, session: SessionId) -> Result<(), StorageFault> {

@@ -189,6 +189,7 @@ impl Question {
     fn version(&self) -> u32 {
         match self {
             Self::CatchUp => 2,
+            Self::Costs(updates) if updates.iter().any(|it| it.report.is_some()) => 2,
             Self::Status
             | Self::Residuals
             | Self::Read { .. }
@@ -206,7 +207,7 @@ impl Question {
             Self::Status | Self::CatchUp | Self::Delete => true,
             Self::Certificate(request) => !request.include_solution,
             Self::Costs(updates) => {
-                updates.iter().map(|it| 1 + it.delta.len()).sum::<usize>() <= SHORT_ITEMS_MAX
+                updates.iter().map(|it| 1 + it.edits()).sum::<usize>() <= SHORT_ITEMS_MAX
             }
             Self::Read { indices, .. } => {
                 indices.as_ref().is_some_and(|it| it.len() <= SHORT_ITEMS_MAX)

@@ -2,6 +2,7 @@
 
 mod liars;
 mod real_links;
+mod reports;
 mod swarm;
 
 use std::collections::BTreeSet;

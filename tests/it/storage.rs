@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use weir::ids::{PublicKey, SessionId, SystemVersion};
+use weir::policy::access::Tenant;
+use weir::policy::roster::{Roster, RosterChange};
 use weir::protocol::record::UpdateRecord;
 use weir::runtime::storage::folder::FolderStorage;
 use weir::runtime::storage::redis::{Member, RedisStorage};
@@ -181,8 +183,21 @@ fn updates(session: SessionId, number: u64) -> StorageWrite {
     StorageWrite::Updates { session, number, record: vec![number as u8; 3] }
 }
 
+fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
+    let mut ask = |tenant, change| open().roster(&Tenant::new(tenant), change).unwrap();
+    let add = |name: &str, key| Some(RosterChange::Add(name.into(), PublicKey([key; 32])));
+    let only = |name: &str, key| Roster([(name.into(), PublicKey([key; 32]))].into());
+    assert_eq!(ask("../grid", add("é", 1)), only("é", 1));
+    assert_eq!(ask("../grid", add("é", 2)), only("é", 1));
+    assert_eq!(ask("heat", None), Roster::default());
+    ask("../grid", add("b", 3));
+    ask("../grid", Some(RosterChange::Remove("é".into())));
+    assert_eq!(ask("../grid", None), only("b", 3));
+}
+
 /// `open` is called again and again for the same place.
 fn check(parts: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
+    check_rosters(&mut open);
     let [first, second] = [1, 2].map(SessionId::from_random_bits);
     let record: Vec<u8> = (0..parts / 2 * 3).map(|at| (at / 7) as u8).collect();
     let mut storage = open();
@@ -224,7 +239,8 @@ fn a_folder_keeps_its_promises() {
 fn record(session: SessionId, version: u64) -> Vec<u8> {
     let mut delta = CostDelta::default();
     (0..40).for_each(|row| delta.edit_rhs(row, Change::Add(version as f64), None));
-    let update = UpdateRecord { delta, source: None, version: SystemVersion(version) };
+    let update =
+        UpdateRecord { delta, report: None, source: None, version: SystemVersion(version) };
     UpdateRecord::to_bytes(session, &[update])
 }
 

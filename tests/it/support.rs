@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use weir::ids::SessionId;
+use weir::policy::access::Tenant;
+use weir::policy::roster::{Roster, RosterChange};
 use weir::runtime::storage::folder::FolderStorage;
 use weir::runtime::storage::{Storage, StorageFault, StorageWrite, TakenUp, Unkept, all_unkept};
 use weir::solver::analysis::Analysis;
@@ -175,6 +177,14 @@ impl Storage for SharedStorage {
             true => Err(all_unkept(writes, &StorageFault::new("no space left on device"))),
             false => self.inner.lock().unwrap().commit(writes),
         }
+    }
+
+    fn roster(
+        &mut self,
+        tenant: &Tenant,
+        change: Option<RosterChange>,
+    ) -> Result<Roster, StorageFault> {
+        self.inner.lock().unwrap().roster(tenant, change)
     }
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageFault> {

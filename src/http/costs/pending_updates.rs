@@ -104,15 +104,16 @@ impl PendingUpdates {
     pub fn push(&mut self, line: Option<u64>, read: ReadUpdate) {
         let number = self.taken + self.slots.len() as u64;
         let (receipt, weight, answer) = match read {
-            Ok(CostUpdate { target, delta, source, reach, receipt }) => {
-                let weight = delta.len();
+            Ok(CostUpdate { target, delta, report, source, reach, receipt }) => {
+                let update = SourcedDelta { delta, report, source, reach };
+                let weight = update.edits();
                 let queue = self.queues.entry(target.clone()).or_default();
                 match (queue.updates.is_empty(), queue.is_out) {
                     (true, true) => self.behind += 1,
                     (true, false) => self.ready.push_back(target),
                     (false, _) => {}
                 }
-                queue.updates.push(SourcedDelta { delta, source, reach });
+                queue.updates.push(update);
                 queue.numbers.push(number);
                 (receipt, weight, None)
             }
@@ -318,6 +319,7 @@ fn answer(
         }
         Some(CostVerdict::TooOld(forgotten)) => refused(receipt.too_old(forgotten)),
         Some(CostVerdict::TooManyIds) => refused(receipt.too_many_ids()),
+        Some(CostVerdict::Report(refusal)) => refused(receipt.report_refusal(refusal)),
         Some(CostVerdict::OutcomeUnknown) => refused(Problem {
             detail: "the answer of the session's server was lost: the update may have counted"
                 .to_owned(),

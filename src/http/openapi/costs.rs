@@ -29,6 +29,14 @@ const OF_COSTS: [ProblemKind; 12] = [
     OutcomeUnknown,
 ];
 
+const OF_REPORTS: [ProblemKind; 5] = [
+    ProblemKind::ReportedCosts,
+    ProblemKind::UnknownAgent,
+    ProblemKind::InvalidSignature,
+    ProblemKind::AgentConflict,
+    ProblemKind::TooManyAgents,
+];
+
 /// What an update of many edits may be.
 const ARRAYS: &str = "What `numpy.savez` writes: `delta_indices` and `delta_values` are added to `b`, `rhs_indices` and \
      `rhs_values` set it, `matrix_rows`, `matrix_cols` and `matrix_values` set entries of `A`. Each may be absent.";
@@ -50,9 +58,9 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
 }
 
 fn change(path: &'static str, name: &str, summary: &str) -> Operation {
-    let one_or_more = |one: &str, more: &str| json!({ "anyOf": [reference(one), reference(more)] });
-    let update = one_or_more("CostUpdate", "CostUpdates");
-    let answer = one_or_more("CostAcknowledgement", "CostAcknowledgements");
+    let update = json!({ "anyOf": (["CostUpdate", "CostReport", "CostUpdates"].map(reference)) });
+    let answer =
+        json!({ "anyOf": (["CostAcknowledgement", "CostAcknowledgements"].map(reference)) });
     let acknowledge = json!({ "type": "string", "enum": ["each", "refused"], "default": "each" });
     let name_schema = json!({ "type": "string", "minLength": 1, "maxLength": NAME_BYTES_MAX });
     let number = json!({ "type": "integer", "minimum": 0 });
@@ -61,7 +69,7 @@ fn change(path: &'static str, name: &str, summary: &str) -> Operation {
         .needs(Right::Change)
         .says(
             summary,
-            "One update, or an array of them, each answered for itself. As a stream of lines the request \
+            "One update or report, or an array of them, each answered for itself. As a stream of lines the request \
              stays open, and each line is acknowledged as soon as it counts.",
         )
         .parameter("query", "source_node", "Who sends an update that is an archive of arrays.", name_schema)
@@ -77,7 +85,7 @@ fn change(path: &'static str, name: &str, summary: &str) -> Operation {
             ("application/json", update, Some(example())),
             (
                 "application/x-ndjson",
-                json!({ "type": "string", "description": "One `CostUpdate` a line." }),
+                json!({ "type": "string", "description": "One `CostUpdate` or `CostReport` a line." }),
                 Some(line.into()),
             ),
             ("application/x-npz", json!({ "type": "string", "format": "binary", "description": ARRAYS }), None),
@@ -92,4 +100,5 @@ fn change(path: &'static str, name: &str, summary: &str) -> Operation {
         )
         .problems(&OF_BODIES)
         .problems(&OF_COSTS)
+        .problems(&OF_REPORTS)
 }

@@ -11,7 +11,7 @@ macro_rules! chapters {
 }
 
 /// In the order in which they are read. The name of each file is its title, as links spell it.
-const CHAPTERS: [(&str, &str); 15] = chapters![
+const CHAPTERS: [(&str, &str); 16] = chapters![
     "solve-a-system",
     "keep-a-system-solved",
     "how-good-an-answer-is",
@@ -21,6 +21,7 @@ const CHAPTERS: [(&str, &str); 15] = chapters![
     "feeds",
     "single-entries",
     "checks-and-corrections",
+    "reports-of-many-agents",
     "restarts",
     "several-servers",
     "certificates",

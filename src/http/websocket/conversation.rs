@@ -345,7 +345,7 @@ impl Conversation {
         text: String,
         room: Option<OwnedSemaphorePermit>,
     ) -> Result<(), Gone> {
-        if kind == MessageKind::CostUpdate {
+        if matches!(kind, MessageKind::CostUpdate | MessageKind::CostReport) {
             return self.gather_costs(asked, text, room).await;
         }
         // What was sent before it counts before it.
@@ -371,7 +371,7 @@ impl Conversation {
             }
             MessageKind::Authorize => self.authorize(asked, &text).await?,
             MessageKind::Ping => line.reply(&asked, &Reply::Pong, &[]).await?,
-            MessageKind::CostUpdate => {}
+            MessageKind::CostUpdate | MessageKind::CostReport => {}
         }
         Ok(())
     }

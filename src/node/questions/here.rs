@@ -48,7 +48,10 @@ impl Node {
             Question::Read { solves, indices } => {
                 Answer::Reading(Box::new(self.read_here(session, solves, indices).await?))
             }
-            Question::Costs(updates) => {
+            Question::Costs(mut updates) => {
+                if updates.iter().any(|update| update.report.is_some()) {
+                    updates = Box::pin(self.with_authors(session, updates)).await?;
+                }
                 let handle = self.find(Right::Change, session).await?;
                 Answer::Verdicts(ApplyCosts::send(updates, &handle.costs).await?)
             }

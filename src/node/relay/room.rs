@@ -160,8 +160,8 @@ fn as_asked(mut engine: Engine) -> Checkpoint {
     // The owner has to tell the client that its guess was replaced, and to count changes of `x` from it.
     let x = engine.take_replaced_guess().unwrap_or_else(|| engine.solution().to_vec());
     let (matrix, rhs) = engine.into_system().into_parts();
-    let (version, accepted) = Default::default();
-    Checkpoint { matrix, rhs, x, version, accepted }
+    let (version, accepted, reports) = Default::default();
+    Checkpoint { matrix, rhs, x, version, accepted, reports }
 }
 
 /// None only if the two nodes do not agree on what can be solved: the asker has prepared the same session.

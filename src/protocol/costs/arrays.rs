@@ -53,7 +53,14 @@ impl CostUpdate {
         }
         let key = source.as_ref().map(|source| source.key.clone());
         let receipt = Receipt { key, additions, ..Receipt::default() };
-        Ok(Self { target: Target::Session(session), delta, source, reach: Reach::Owner, receipt })
+        Ok(Self {
+            target: Target::Session(session),
+            delta,
+            report: None,
+            source,
+            reach: Reach::Owner,
+            receipt,
+        })
     }
 }
 

@@ -45,6 +45,11 @@ impl Edits {
         self.indices.len()
     }
 
+    /// The indices and values that [`read_additions`](Self::read_additions) has read.
+    pub fn into_pairs(self) -> Vec<(u32, f64)> {
+        self.indices.into_iter().zip(self.values).collect()
+    }
+
     pub fn into_delta(self) -> CostDelta {
         let Self { seen: _, indices, values, settings, mut delta } = self;
         for (index, value) in indices.into_iter().zip(values) {
@@ -56,7 +61,7 @@ impl Edits {
         delta
     }
 
-    /// Reads `delta_costs`: what is added to which entries of `b`.
+    /// Reads `delta_costs`: what is added to which entries of `b`. The `local_costs` of a report have the same form.
     pub fn read_additions(
         &mut self,
         reader: &mut JsonReader<'_>,
@@ -204,7 +209,7 @@ fn edits(
 
 /// Notes those members that are missing: name, whether it is, what it should be. A member that was there
 /// and wrong has its fault already.
-fn missing(reader: &mut JsonReader<'_>, members: &[(&str, bool, &str)]) {
+pub fn missing(reader: &mut JsonReader<'_>, members: &[(&str, bool, &str)]) {
     for (name, _, expected) in members.iter().filter(|(_, is_missing, _)| *is_missing) {
         let pointer = format!("{}/{name}", reader.pointer());
         if reader.faults.list().iter().any(|fault| fault.pointer == pointer) {

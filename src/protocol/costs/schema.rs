@@ -4,20 +4,22 @@ use serde_json::{Value, json};
 
 use super::{EDITS_MAX, NAME_BYTES_MAX, UPDATES_MAX};
 use crate::ids::{FeedPosition, SessionId, SystemVersion};
+use crate::protocol::costs::report::MILLISECONDS_MAX;
 use crate::protocol::feeds::name_schema;
 use crate::protocol::problem::Problem;
 use crate::protocol::schema::{Components, object, or_null, reference, said, words};
 use crate::protocol::warning::Warning;
 
-/// Adds `CostUpdate`, `CostUpdates`, and the answers `CostAcknowledgement`, `CostAcknowledgements` and
+/// Adds `CostUpdate`, `CostReport`, `CostUpdates`, and the answers `CostAcknowledgement`, `CostAcknowledgements` and
 /// `CostStreamLine`.
 pub fn add_costs(components: &mut Components) {
     let update = components.insert("CostUpdate", update());
+    let report = components.insert("CostReport", report());
     components.insert(
         "CostUpdates",
         json!({
             "type": "array",
-            "items": update,
+            "items": { "anyOf": [update, report] },
             "maxItems": UPDATES_MAX,
             "description": "Updates that are independent of each other: each is answered for itself.",
         }),
@@ -116,6 +118,33 @@ fn update() -> Value {
     })
 }
 
+fn report() -> Value {
+    let of_update = &update()["properties"];
+    json!({
+        "type": "object",
+        "description": "An agent's present values for entries of `b`. The session merges those of all agents.",
+        "properties": {
+            "type": words(["cost_report"]),
+            "session_id": of_update["session_id"],
+            "node_id": { "type": "string", "minLength": 1, "maxLength": NAME_BYTES_MAX },
+            "timestamp": {
+                "type": ["string", "number", "null"], "minimum": 0, "maximum": MILLISECONDS_MAX,
+                "description": "Milliseconds since 1970, or RFC 3339. A report older than the agent's latest is refused.",
+            },
+            "local_costs": said(&of_update["delta_costs"], "Entries of `b`, each once, and the agent's values."),
+            "withdraw": { "type": ["boolean", "null"], "description": "Takes back all earlier values of the agent." },
+            "computation_confidence": said(&of_update["computation_confidence"], "Its weight; 1 by default."),
+            "network_latency": { "type": ["number", "null"], "description": "Nothing acts on it." },
+            "signature": {
+                "type": ["string", "null"], "pattern": "^[0-9a-fA-F]{128}$",
+                "description": "Ed25519. A server with a list of agents requires it.",
+            },
+        },
+        "required": ["type", "node_id"],
+        "anyOf": [{ "required": ["local_costs"] }, { "required": ["withdraw"] }],
+    })
+}
+
 fn acknowledgement(components: &mut Components) -> Value {
     let whole = json!({ "type": "integer", "minimum": 0 });
     json!({
@@ -158,10 +187,13 @@ mod tests {
 
     #[test]
     fn every_member_that_is_read_is_described() {
-        let update = update();
-        let described = update["properties"].as_object().unwrap().keys();
-        let mut read = super::super::update::MEMBERS;
-        read.sort_unstable();
-        assert!(described.clone().eq(read), "{described:?}");
+        use crate::protocol::costs::{report, update};
+        for (schema, mut read) in
+            [(update(), update::MEMBERS.to_vec()), (report(), report::MEMBERS.to_vec())]
+        {
+            let described = schema["properties"].as_object().unwrap().keys();
+            read.sort_unstable();
+            assert!(described.clone().eq(read), "{described:?}");
+        }
     }
 }

@@ -2,8 +2,9 @@
 //! be made is decided where the system is.
 
 use crate::ids::{FeedName, SessionId, UpdateKey, UpdateSource};
+use crate::policy::reports::CostReport;
 use crate::protocol::costs::edits::{Edits, ignore};
-use crate::protocol::costs::{EDITS_MAX, NAME_BYTES_MAX, ReadUpdate, Receipt, Unreadable};
+use crate::protocol::costs::{EDITS_MAX, NAME_BYTES_MAX, ReadUpdate, Receipt, Unreadable, report};
 use crate::protocol::feeds::{FEED_EDITS_MAX, read_feed};
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
 use crate::protocol::options::not_acted_on;
@@ -26,12 +27,16 @@ pub(super) const MEMBERS: [&str; 12] = [
     "propagation_depth",
     "computation_confidence",
 ];
+const TYPES: &str = "the string \"cost_update\" or \"cost_report\"";
+
 /// A change of costs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CostUpdate {
     pub target: Target,
     /// Additions to `b`, then settings of `b`; settings of entries of `A`.
     pub delta: CostDelta,
+    /// Where it is a `cost_report`. It has no edits and no source then.
+    pub report: Option<Box<CostReport>>,
     /// `None` where the update is not numbered: sent twice, it counts twice.
     pub source: Option<UpdateSource>,
     pub reach: Reach,
@@ -68,10 +73,16 @@ impl CostUpdate {
         in_address: Option<SessionId>,
     ) -> Result<ReadUpdate, Malformed> {
         let pointer = reader.pointer().to_owned();
+        let beginning = reader.bytes_left();
         let mut members = Members { in_address, ..Members::default() };
         let is_object =
             reader.object("an update of costs", |reader, name| members.read(reader, name))?;
         let mut faults = std::mem::take(&mut reader.faults);
+        if members.is_report {
+            // Its type may come last, and updates are not to pay for looking ahead.
+            reader.rewind(beginning);
+            return report::read(reader, in_address);
+        }
         if is_object {
             members.check(&pointer, &mut faults);
         }
@@ -88,6 +99,7 @@ struct Members {
     feed: Option<FeedName>,
     feed_seen: bool,
     node_seen: bool,
+    is_report: bool,
     edits: Edits,
     node: Option<String>,
     sequence: Option<u64>,
@@ -104,13 +116,19 @@ impl Members {
             return reader.skip();
         }
         match name {
-            "type" => {
-                let text = reader.string("\"cost_update\"")?;
-                if let Some(text) = text.filter(|text| text != "cost_update") {
-                    reader.fault("the string \"cost_update\"", quoted(&text));
-                }
+            "type" => match reader.string(TYPES)?.as_deref() {
+                None | Some("cost_update") => {}
+                Some("cost_report") => self.is_report = true,
+                Some(other) => reader.fault(TYPES, quoted(other)),
+            },
+            "local_costs" => {
+                self.is_report = true;
+                reader.skip()?;
             }
-            "session_id" => self.read_session(reader)?,
+            "session_id" => {
+                self.session_seen = true;
+                self.named = session_of(reader, self.in_address)?;
+            }
             "feed" => (self.feed_seen, self.feed) = (true, read_feed(reader)?),
             "delta_costs" => self.edits.read_additions(reader, &mut self.warnings)?,
             "rhs_updates" => self.edits.read_rhs_updates(reader, &mut self.warnings)?,
@@ -147,21 +165,6 @@ impl Members {
                 }
             }
             _ => ignore(&mut self.warnings, reader, name, &MEMBERS)?,
-        }
-        Ok(())
-    }
-
-    fn read_session(&mut self, reader: &mut JsonReader<'_>) -> Result<(), Malformed> {
-        self.session_seen = true;
-        let Some(text) = reader.string("the id of a session")? else { return Ok(()) };
-        self.named = text.parse().ok();
-        match (self.named, self.in_address) {
-            (None, _) => reader.fault("the id of a session, a UUID", quoted(&text)),
-            (Some(named), Some(session)) if named != session => {
-                let expected = format!("{session}, as in the address, or nothing");
-                reader.fault(expected, quoted(&text));
-            }
-            (Some(_), _) => {}
         }
         Ok(())
     }
@@ -228,12 +231,37 @@ impl Members {
         // Numbers are in order without a clock.
         let sent_at = self.sent_at.filter(|_| matches!(key, Some(UpdateKey::Id(_))));
         let source = node.zip(key).map(|(node, key)| UpdateSource { node, key, sent_at });
-        Ok(CostUpdate { target, delta: edits.into_delta(), source, reach: self.reach, receipt })
+        Ok(CostUpdate {
+            target,
+            delta: edits.into_delta(),
+            report: None,
+            source,
+            reach: self.reach,
+            receipt,
+        })
     }
 }
 
+/// Reads `session_id`, which must not contradict the address.
+pub(super) fn session_of(
+    reader: &mut JsonReader<'_>,
+    in_address: Option<SessionId>,
+) -> Result<Option<SessionId>, Malformed> {
+    let Some(text) = reader.string("the id of a session")? else { return Ok(None) };
+    let named = text.parse().ok();
+    match (named, in_address) {
+        (None, _) => reader.fault("the id of a session, a UUID", quoted(&text)),
+        (Some(named), Some(session)) if named != session => {
+            let expected = format!("{session}, as in the address, or nothing");
+            reader.fault(expected, quoted(&text));
+        }
+        (Some(_), _) => {}
+    }
+    Ok(named)
+}
+
 /// A time of RFC 3339, or one without a zone as if it was UTC. None for what else people write there.
-fn microseconds_of(text: &str) -> Option<i64> {
+pub(super) fn microseconds_of(text: &str) -> Option<i64> {
     let with_zone = text.parse::<jiff::Timestamp>();
     let time = with_zone.or_else(|_| {
         let local: jiff::civil::DateTime = text.parse()?;
@@ -243,12 +271,12 @@ fn microseconds_of(text: &str) -> Option<i64> {
 }
 
 /// A string in words, for a fault; a long one is cut.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     format!("the string \"{}\"", text.chars().take(40).collect::<String>())
 }
 
 /// Reads a name that is kept as long as the session lives.
-fn name_of(reader: &mut JsonReader<'_>) -> Result<Option<String>, Malformed> {
+pub fn name_of(reader: &mut JsonReader<'_>) -> Result<Option<String>, Malformed> {
     let Some(text) = reader.string("a name")? else { return Ok(None) };
     if (1..=NAME_BYTES_MAX).contains(&text.len()) {
         return Ok(Some(text.into_owned()));
@@ -390,7 +418,7 @@ mod tests {
                 &["/update_id", "/source_node"],
             ),
             (
-                r#"{"type": "cost_report", "matrix_updates": [], "computation_confidence": 2,
+                r#"{"type": "cost_rumour", "matrix_updates": [], "computation_confidence": 2,
                     "session_id": "00000000-0000-4000-8000-000000000000", "timestamp": []}"#,
                 &["/type", "/computation_confidence", "/session_id", "/timestamp"],
             ),

@@ -138,6 +138,11 @@ impl<'a> JsonReader<'a> {
         Ok(true)
     }
 
+    /// Goes back to the beginning of the value just read, where [`bytes_left`](Self::bytes_left) was this.
+    pub fn rewind(&mut self, bytes_left: usize) {
+        self.at = self.text.len() - bytes_left;
+    }
+
     /// Reads one finite number.
     pub fn number(&mut self) -> Result<Option<f64>, Malformed> {
         if self.peek()? != Kind::Number {

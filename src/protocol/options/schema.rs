@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use crate::policy::cost_merge::CostAggregation;
 use crate::policy::verification::INTERVAL;
 use crate::protocol::feeds::{FOLLOWED_MAX, name_schema};
 use crate::protocol::schema::{Components, or_null, said};
@@ -76,6 +77,12 @@ pub fn options(components: &mut Components) -> Map<String, Value> {
             TIME_BUDGET_MAX,
             "How long a session that was opened by its listener waits for it to come back.",
         ),
+        "cost_aggregation": {
+            "type": "string",
+            "enum": CostAggregation::ALL.map(CostAggregation::as_str),
+            "default": CostAggregation::default().as_str(),
+            "description": "How a live session merges the values that agents report for an entry of `b`.",
+        },
         "live": flag(false, "Whether the session stays when it is solved, and takes changes."),
         "swarm_enabled": flag(false, "As `live`, and validators certify the solved states."),
         "verification_enabled": flag(true, "Whether the session checks its states unasked."),

@@ -31,6 +31,12 @@ pub enum ProblemKind {
     StaleCosts,
     UpdateNameTaken,
     UpdateTooOld,
+    ReportedCosts,
+    UnknownAgent,
+    InvalidSignature,
+    AgentConflict,
+    TooManyAgents,
+    AgentsFixed,
     NotLive,
     SessionEnded,
     TooManyChanges,
@@ -69,7 +75,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 56] = [
+    pub const ALL: [Self; 62] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -92,6 +98,12 @@ impl ProblemKind {
         Self::StaleCosts,
         Self::UpdateNameTaken,
         Self::UpdateTooOld,
+        Self::ReportedCosts,
+        Self::UnknownAgent,
+        Self::InvalidSignature,
+        Self::AgentConflict,
+        Self::TooManyAgents,
+        Self::AgentsFixed,
         Self::NotLive,
         Self::SessionEnded,
         Self::TooManyChanges,
@@ -322,6 +334,46 @@ impl ProblemKind {
                 "A session remembers the latest updates of each sender, so that one sent twice counts once. \
                  This one is older than those by its `sequence` or its `timestamp`. Nothing of it was applied. If \
                  it never was accepted, send it under a later one.",
+            ),
+            Self::ReportedCosts => (
+                "reported-costs",
+                409,
+                "Agents report this entry",
+                "An entry of `b` that agents report is set by their reports alone. Nothing of the update was \
+                 applied. `errors` names the agents.",
+            ),
+            Self::UnknownAgent => (
+                "unknown-agent",
+                403,
+                "No agent has this name",
+                "The agent has not joined, was removed, or is not on the list of the server. Nothing of the \
+                 report was applied.",
+            ),
+            Self::InvalidSignature => (
+                "invalid-signature",
+                403,
+                "The report is not signed by its agent",
+                "The signature is missing, is by another key, or is of another report or session. Nothing of \
+                 the report was applied.",
+            ),
+            Self::AgentConflict => (
+                "agent-conflict",
+                409,
+                "Another agent has this name or key",
+                "A name has one key, and a key has one name. `GET /api/v1/swarm/agents` lists them.",
+            ),
+            Self::TooManyAgents => (
+                "too-many-agents",
+                409,
+                "The limit of agents is reached",
+                "A session holds the values of 64 agents, and a tenant has 1,024 agents. `way_out` says how \
+                 to make room.",
+            ),
+            Self::AgentsFixed => (
+                "agents-fixed",
+                403,
+                "The server has a list of agents",
+                "The server was started with `--agents`. No other agent can join, and none can be removed.",
             ),
             Self::NotLive => (
                 "not-live",

@@ -12,8 +12,12 @@ const WITH_CURSORS: u8 = b'p';
 
 /// An update as a feed holds it. O(edits).
 pub fn feed_update_to_bytes(delta: &CostDelta, source: Option<&UpdateSource>) -> Vec<u8> {
-    let update =
-        UpdateRecord { delta: delta.clone(), source: source.cloned(), version: SystemVersion(0) };
+    let update = UpdateRecord {
+        delta: delta.clone(),
+        report: None,
+        source: source.cloned(),
+        version: SystemVersion(0),
+    };
     sealed(FEED_UPDATE, &UpdateText::of(&update), 12 * delta.len())
 }
 

@@ -61,6 +61,7 @@ fn body_of(kind: MessageKind) -> Value {
     match kind {
         MessageKind::SolveRequest => reference("SolveRequest"),
         MessageKind::CostUpdate => reference("CostUpdate"),
+        MessageKind::CostReport => reference("CostReport"),
         MessageKind::Verify => reference("VerifyRequest"),
         MessageKind::Subscribe => {
             let mut members = session;

@@ -13,6 +13,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::ids::SessionId;
+use crate::policy::access::Tenant;
+use crate::policy::roster::{Roster, RosterChange};
+use crate::protocol::record::{roster_from_bytes, roster_to_bytes};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::FeedLog;
 use crate::runtime::storage::local_feeds::LocalFeeds;
@@ -205,6 +208,17 @@ fn write(
     }
 }
 
+/// Gives a small file these contents, as a whole or not at all.
+fn replace(path: &Path, contents: &[u8]) -> std::io::Result<()> {
+    let new = path.with_extension(UNFINISHED);
+    let mut file =
+        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    file.write_all(contents)?;
+    file.sync_data()?;
+    std::fs::rename(new, path)?;
+    File::open(path.with_file_name("."))?.sync_all()
+}
+
 fn remove(path: &Path) -> std::io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -349,20 +363,36 @@ impl Storage for FolderStorage {
         }
     }
 
+    fn roster(
+        &mut self,
+        tenant: &Tenant,
+        change: Option<RosterChange>,
+    ) -> Result<Roster, StorageFault> {
+        // The name of a tenant need not be fit for a file.
+        let name = format!("agents-{}", blake3::hash(tenant.as_str().as_bytes()));
+        let path = self.folder()?.join(&name);
+        let damaged = |_| {
+            StorageFault::new(format!("`{name}` is damaged: remove it, and let agents join again"))
+        };
+        let mut roster = match std::fs::read(&path) {
+            Ok(record) => roster_from_bytes(&record).map_err(damaged)?,
+            Err(error) if error.kind() == ErrorKind::NotFound => Roster::default(),
+            Err(error) => return Err(StorageFault::new(error)),
+        };
+        if let Some(change) = change {
+            roster.apply(change);
+            replace(&path, &roster_to_bytes(&roster)).map_err(StorageFault::new)?;
+        }
+        Ok(roster)
+    }
+
     fn share_secret(&mut self, offered: [u8; 32]) -> Result<[u8; 32], StorageFault> {
         let path = self.folder()?.join("secret");
         // One that was cut short is none.
         if let Ok(Ok(kept)) = std::fs::read(&path).map(<[u8; 32]>::try_from) {
             return Ok(kept);
         }
-        let new = path.with_extension(UNFINISHED);
-        let written =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new);
-        let written = written.and_then(|mut file| {
-            file.write_all(&offered)?;
-            file.sync_data()
-        });
-        written.and_then(|()| std::fs::rename(&new, path)).map_err(StorageFault::new)?;
+        replace(&path, &offered).map_err(StorageFault::new)?;
         Ok(offered)
     }
 

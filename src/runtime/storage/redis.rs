@@ -7,6 +7,7 @@
 //! | `weir:node:ADDRESS` | the lease of a node, which vanishes when it is not renewed |
 //! | `weir:of:ADDRESS` | a set of the sessions that a node has written; a hint, the streams decide |
 //! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
+//! | `weir:agents:TENANT` | a hash of the keys of agents, by their names |
 //! | `weir:secret` | by which all servers know the links that one of them has made |
 //! | `weir:nodes` | a set of the addresses that had a lease |
 //!
@@ -27,6 +28,8 @@ use std::time::Duration;
 use ::redis::{Cmd, Value, cmd};
 
 use crate::ids::{PublicKey, SessionId};
+use crate::policy::access::Tenant;
+use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::FeedLog;
 use crate::runtime::storage::redis::feeds::RedisFeeds;
@@ -454,6 +457,31 @@ impl Storage for RedisStorage {
                 }
             });
         }
+    }
+
+    fn roster(
+        &mut self,
+        tenant: &Tenant,
+        change: Option<RosterChange>,
+    ) -> Result<Roster, StorageFault> {
+        let agents = format!("weir:agents:{}", tenant.as_str());
+        if let Some(change) = change {
+            match change {
+                RosterChange::Add(name, key) => {
+                    self.link.ask_one(cmd("HSETNX").arg(&agents).arg(name).arg(&key.0[..]))?
+                }
+                RosterChange::Remove(name) => {
+                    self.link.ask_one(cmd("HDEL").arg(&agents).arg(name))?
+                }
+            };
+            self.link.await_replicas(self.replicas)?;
+        }
+        let kept: BTreeMap<String, Vec<u8>> =
+            read(self.link.ask_one(cmd("HGETALL").arg(&agents))?)?;
+        let keys =
+            kept.into_iter().map(|(name, key)| Some((name, PublicKey(key.try_into().ok()?))));
+        let roster = keys.collect::<Option<_>>().map(Roster);
+        roster.ok_or_else(|| StorageFault::new(format!("`{agents}` holds something else")))
     }
 
     fn release(&mut self, session: SessionId) -> Result<(), StorageFault> {

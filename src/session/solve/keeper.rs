@@ -141,7 +141,7 @@ impl Solve {
 
     pub fn memory_bytes(&self) -> u64 {
         let solver = match self.solver.get() {
-            Keeper::Solving(engine) => engine.memory_bytes(),
+            Keeper::Solving(engine) => engine.memory_bytes() + self.origin.2.memory_bytes(),
             Keeper::Live(live) => live.memory_bytes(),
         };
         solver + self.changes.memory_bytes()
@@ -162,8 +162,8 @@ impl Solve {
     pub fn checkpoint(&mut self) -> Checkpoint {
         match self.solver.get_mut() {
             Keeper::Solving(engine) => {
-                let (version, accepted) = self.origin.clone();
-                Checkpoint { version, accepted, ..Checkpoint::of(engine) }
+                let (version, accepted, reports) = self.origin.clone();
+                Checkpoint { version, accepted, reports, ..Checkpoint::of(engine) }
             }
             Keeper::Live(live) => live.checkpoint(),
         }

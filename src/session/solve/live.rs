@@ -7,9 +7,12 @@
 use std::time::Duration;
 
 use crate::ids::SystemVersion;
+use crate::ids::UpdateSource;
 use crate::policy::change_delay::Hold;
+use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotence::{AcceptedUpdates, Acquaintance, Counted};
 use crate::policy::planning::{Governor, Plan};
+use crate::policy::reports::{CostReport, Reports};
 use crate::policy::scheduling;
 use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::runtime::moment::Moment;
@@ -19,6 +22,7 @@ use crate::solver::accuracy::Accuracy;
 use crate::solver::accuracy::StatedBound;
 use crate::solver::correction::{Corrected, Correction};
 use crate::solver::engine::Engine;
+use crate::solver::live::CostDelta;
 use crate::solver::live::{
     EngineName, LiveEnd, LiveEngine, LiveRefusal, LiveStop, LiveWork, Offer, SetUpJob, SolvedAnew,
 };
@@ -33,6 +37,7 @@ pub struct LiveSolve {
     governor: Governor,
     hold: Hold,
     accepted: AcceptedUpdates,
+    reports: Reports,
     drain: Drain,
     /// Why nothing settles the system as it stands.
     stop: Option<LiveStop>,
@@ -117,6 +122,7 @@ impl LiveSolve {
             governor: Governor::default(),
             hold: Hold::default(),
             accepted: AcceptedUpdates::default(),
+            reports: Reports::default(),
             drain: Drain::default(),
             stop,
             failure: None,
@@ -126,9 +132,14 @@ impl LiveSolve {
     }
 
     /// The same, but the system as it is counts as this version and has these updates in it.
-    pub fn from_version(mut self, version: SystemVersion, accepted: AcceptedUpdates) -> Self {
+    pub fn from_version(
+        mut self,
+        version: SystemVersion,
+        accepted: AcceptedUpdates,
+        reports: Reports,
+    ) -> Self {
         self.engine.begin_at(version.0);
-        Self { accepted, ..self }
+        Self { accepted, reports, ..self }
     }
 
     /// The system as it stands, and `x`. O(nnz).
@@ -140,6 +151,7 @@ impl LiveSolve {
             x: self.engine.copy_x(),
             version: self.system_version(),
             accepted: self.accepted.clone(),
+            reports: self.reports.clone(),
         }
     }
 
@@ -181,30 +193,26 @@ impl LiveSolve {
     pub fn accept(
         &mut self,
         update: SourcedDelta,
+        aggregation: CostAggregation,
         accepted: &mut Accepted,
         updates: Option<&mut Vec<UpdateRecord>>,
         now: Moment,
     ) -> CostVerdict {
-        let SourcedDelta { delta, source, reach: _ } = update;
-        let known = source.as_ref().map(|source| self.accepted.recall(source, &delta));
-        let now = now.since(Moment::default());
-        match known.unwrap_or(Acquaintance::New) {
-            Acquaintance::New => {
-                if source.as_ref().is_some_and(|source| !self.accepted.make_room(source, now)) {
-                    return CostVerdict::TooManyIds;
-                }
-            }
-            Acquaintance::Accepted(system_version) => {
-                return CostVerdict::Duplicate { system_version };
-            }
-            Acquaintance::NameTaken(system_version) => {
-                return CostVerdict::NameTaken { system_version };
-            }
-            Acquaintance::TooOld(forgotten) => return CostVerdict::TooOld(forgotten),
-        }
+        let SourcedDelta { delta, report, source, reach: _ } = update;
+        let admitted = match &report {
+            Some(report) => self.merge(report, aggregation),
+            None => self.admit(&delta, source.as_ref(), now).map(|()| delta),
+        };
+        let delta = match admitted {
+            Ok(delta) => delta,
+            Err(verdict) => return verdict,
+        };
         let applied = match self.engine_mut().apply(&delta) {
             Ok(applied) => applied,
-            Err(faults) => return CostVerdict::Refused(faults),
+            Err(faults) => {
+                assert!(report.is_none(), "a system takes every merged value: {faults:?}");
+                return CostVerdict::Refused(faults);
+            }
         };
         if !applied.entries.is_empty() && self.engine.may_hide_singularity() {
             self.engine.ask_for_new_solve();
@@ -214,7 +222,7 @@ impl LiveSolve {
             self.accepted.remember(source, Counted::of(&delta, system_version));
         }
         if let Some(updates) = updates {
-            updates.push(UpdateRecord { delta, source, version: system_version });
+            updates.push(UpdateRecord { delta, report, source, version: system_version });
         }
         let new_entries = applied.entries.iter().filter(|change| change.is_new).count();
         accepted.updates += 1;
@@ -223,6 +231,46 @@ impl LiveSolve {
         accepted.new_entries += new_entries as u64;
         (self.stop, self.failure) = (None, None);
         CostVerdict::Accepted { system_version }
+    }
+
+    /// Whether an update is new and leaves reported entries alone. If not, the error is its verdict.
+    fn admit(
+        &mut self,
+        delta: &CostDelta,
+        source: Option<&UpdateSource>,
+        now: Moment,
+    ) -> Result<(), CostVerdict> {
+        let now = now.since(Moment::default());
+        match source.map_or(Acquaintance::New, |source| self.accepted.recall(source, delta)) {
+            Acquaintance::New => {
+                if source.is_some_and(|source| !self.accepted.make_room(source, now)) {
+                    return Err(CostVerdict::TooManyIds);
+                }
+                self.reports.check_update(delta).map_err(CostVerdict::Report)
+            }
+            Acquaintance::Accepted(system_version) => {
+                Err(CostVerdict::Duplicate { system_version })
+            }
+            Acquaintance::NameTaken(system_version) => {
+                Err(CostVerdict::NameTaken { system_version })
+            }
+            Acquaintance::TooOld(forgotten) => Err(CostVerdict::TooOld(forgotten)),
+        }
+    }
+
+    /// Takes a report in, and gives the change that makes the next version. If there is none, the error is its verdict.
+    fn merge(
+        &mut self,
+        report: &CostReport,
+        aggregation: CostAggregation,
+    ) -> Result<CostDelta, CostVerdict> {
+        let counted =
+            self.reports.check(report, self.engine.order()).map_err(CostVerdict::Report)?;
+        if let Some(system_version) = counted {
+            return Err(CostVerdict::Duplicate { system_version });
+        }
+        let rows = self.reports.record(report, SystemVersion(self.engine.version() + 1));
+        Ok(self.reports.merged(rows, aggregation))
     }
 
     /// Brings the engine back to a state that it can go on from; who had given up may try again.
@@ -457,7 +505,7 @@ impl LiveSolve {
 
     /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
-        self.engine.memory_bytes() + self.accepted.memory_bytes()
+        self.engine.memory_bytes() + self.accepted.memory_bytes() + self.reports.memory_bytes()
     }
 }
 
@@ -476,6 +524,7 @@ mod tests {
         delta.edit_entry(0, 0, Change::Set(value), None);
         live.accept(
             SourcedDelta::new(delta, None),
+            CostAggregation::default(),
             &mut Accepted::default(),
             None,
             Moment::default(),

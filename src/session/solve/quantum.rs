@@ -7,7 +7,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{SessionId, SystemVersion, UpdateSource};
+use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotence::Forgotten;
+use crate::policy::reports::{CostReport, ReportRefusal};
 use crate::policy::scheduling::{Lane, QueueLength};
 use crate::protocol::costs::Reach;
 use crate::runtime::moment::Moment;
@@ -38,6 +40,8 @@ pub struct QuantumInput {
     pub now: Moment,
     /// To be worked into the system first, in this order.
     pub changes: Vec<SourcedDelta>,
+    /// How reports among them are merged.
+    pub aggregation: CostAggregation,
     /// To be answered then.
     pub questions: Vec<Question>,
     /// A set-up that is back, to be taken over after the changes.
@@ -51,6 +55,9 @@ pub struct QuantumInput {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SourcedDelta {
     pub delta: CostDelta,
+    /// A report stands in the place of `delta` and `source`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub report: Option<Box<CostReport>>,
     /// Without one nothing tells a repetition from a second change.
     pub source: Option<UpdateSource>,
     #[serde(skip)]
@@ -60,7 +67,22 @@ pub struct SourcedDelta {
 impl SourcedDelta {
     /// One that may travel to the node of its session.
     pub fn new(delta: CostDelta, source: Option<UpdateSource>) -> Self {
-        Self { delta, source, reach: Reach::Owner }
+        Self { delta, report: None, source, reach: Reach::Owner }
+    }
+
+    /// The same for a report.
+    pub fn of_report(report: CostReport) -> Self {
+        Self { report: Some(Box::new(report)), ..Self::new(CostDelta::default(), None) }
+    }
+
+    /// How many values it names.
+    pub fn edits(&self) -> usize {
+        self.delta.len() + self.report.as_ref().map_or(0, |report| report.costs.len())
+    }
+
+    /// Whether it may be sent again when nobody knows if it has counted.
+    pub fn is_repeatable(&self) -> bool {
+        self.source.is_some() || self.report.as_ref().is_some_and(|report| report.sent_at.is_some())
     }
 }
 
@@ -80,6 +102,8 @@ pub enum CostVerdict {
     TooOld(Forgotten),
     /// Its id could not be remembered, so that it might count twice. Nothing of it was applied.
     TooManyIds,
+    /// It is a report that does not count, or it edits what agents report. Nothing of it was applied.
+    Report(ReportRefusal),
     /// It was passed on to another node, whose answer was lost. It may have counted.
     OutcomeUnknown,
     /// It may not travel, and its session is at this node. Nothing of it was applied.

@@ -4,6 +4,7 @@
 //! So the next owner neither repeats nor skips an update.
 
 use crate::ids::{FeedName, FeedPosition};
+use crate::protocol::costs::Receipt;
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::{FrameBody, StreamError};
 use crate::protocol::problem::ProblemKind;
@@ -104,6 +105,10 @@ fn reason_of(verdict: &CostVerdict) -> Option<String> {
         }
         CostVerdict::NameTaken { .. } => "another update has counted under its name".to_owned(),
         CostVerdict::TooOld(_) => "it is too old to tell whether it has counted".to_owned(),
+        CostVerdict::Report(refusal) => {
+            let problem = Receipt::default().report_refusal(refusal.clone());
+            problem.errors.into_iter().next().map_or(problem.detail, |first| first.detail)
+        }
         CostVerdict::TooManyIds => "ids come faster than they can be remembered".to_owned(),
         CostVerdict::OutcomeUnknown | CostVerdict::Elsewhere(..) => {
             "it did not reach the session".to_owned()

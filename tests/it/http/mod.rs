@@ -24,6 +24,7 @@ mod pictures;
 pub mod process;
 mod reading;
 mod recording;
+mod reports;
 mod requests;
 mod server;
 mod siege;

@@ -55,7 +55,7 @@ fn its_examples_work() {
             tried += 1;
         }
     }
-    assert_eq!(tried, 13, "every form of every body has an example");
+    assert_eq!(tried, 14, "every form of every body has an example");
 }
 
 /// The example of a form, or the first of its schema.

@@ -10,6 +10,7 @@ mod moving;
 mod node;
 mod proxy;
 mod relaying;
+mod reports;
 
 use std::process::Command;
 use std::time::Duration;

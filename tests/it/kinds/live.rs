@@ -42,7 +42,7 @@ pub fn rest(live: &mut LiveSolve) -> usize {
 /// Works a change of nobody in particular in.
 pub fn change(live: &mut LiveSolve, delta: CostDelta) -> CostVerdict {
     let update = SourcedDelta::new(delta, None);
-    live.accept(update, &mut Accepted::default(), None, Moment::default())
+    live.accept(update, Default::default(), &mut Accepted::default(), None, Moment::default())
 }
 
 /// A grid that is switched and loaded.

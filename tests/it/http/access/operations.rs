@@ -50,11 +50,14 @@ impl Operation {
             ("POST", "/api/v1/entries") => {
                 json!({ "session_id": session, "entries": [1] }).to_string()
             }
+            ("POST", "/api/v1/swarm/join") => {
+                DOCUMENT["components"]["schemas"]["JoinRequest"]["examples"][0].to_string()
+            }
             ("POST", "/api/v1/verify") => of_session.to_string(),
             ("POST", "/api/v1/swarm/costs" | "/api/v1/sessions/{id}/costs") => change.to_string(),
             _ => String::new(),
         };
-        let path = self.path.replace("{id}", session);
+        let path = self.path.replace("{id}", session).replace("{node_id}", "meter-7");
         let path = path.replace("{file}", "ieee118.mtx").replace("{code}", "not-found");
         (format!("{} {path}", self.method), body)
     }
@@ -207,12 +210,15 @@ fn every_message_over_a_socket_answers_every_caller_as_the_table_says() {
     let about = |kind: &str| json!({ "type": kind, "session_id": session });
     let mut costs = about("cost_update");
     costs["delta_costs"] = json!({ "indices": [3], "values": [0.5] });
+    let report =
+        json!({ "type": "cost_report", "session_id": session, "node_id": "a", "withdraw": true });
     const LACKS: &str = "insufficient-rights";
     const UNKNOWN: &str = "unknown-session";
     // Who is not there for a caller cannot be told from who is nowhere.
     for (message, of_read, of_change, of_other) in [
         (solve, LACKS, LACKS, ""),
         (costs, LACKS, "", UNKNOWN),
+        (report, LACKS, "unknown-agent", UNKNOWN),
         (about("verify"), "", LACKS, UNKNOWN),
         (about("subscribe"), "", LACKS, UNKNOWN),
         (about("cancel"), LACKS, LACKS, UNKNOWN),

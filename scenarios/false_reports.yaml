@@ -1,0 +1,20 @@
+# Agents report the same entries of b, and a minority of them lies. The merged values stay within the honest ones, also
+# when another node has taken the session over. To be run over many seeds.
+name: false reports are masked
+time_limit: 60 s
+nodes: 3
+node:
+  workers: 1
+  store: { durability: sync, latency: 500us, lease: 300 ms }
+sessions:
+  - name: grid
+    system: { kind: resistor_grid, side: 4 }
+    agents: { honest: 3, liars: 2, aggregation: median, rounds: 8, every: 20 ms }
+    client: { returns_after: 10 ms, sends_to: 1 }
+  - name: dominant
+    node: 1
+    system: { kind: diagonally_dominant, unknowns: 20, nonzeros: 80 }
+    agents: { honest: 5, liars: 2, aggregation: trimmed_mean, rounds: 5, every: 25 ms }
+    client: { returns_after: 10 ms, balanced: true }
+faults: [{ at: 400 ms, kind: crash, lasts: 500 ms }]
+drawn_faults: { at_most: 5, within: 1 s, lasts: 600 ms }

@@ -1,0 +1,73 @@
+//! Agents and their reports outlast nodes.
+
+use crate::http::client::{get, post_json, request};
+use crate::http::process::Process;
+use crate::http::reports::{Session, fault, join, report, withdrawal};
+use crate::http::swarm::node::{IDENTITY, Node, QUICK, eventually};
+use crate::storage::Redis;
+
+#[test]
+fn agents_are_known_at_all_nodes_and_reports_outlast_two_owners() {
+    let redis = Redis::start();
+    let [mut first, mut second] = [QUICK; 2].map(|flags| Node::start(&redis, flags));
+    let mut session = Session::open(first.address, Some("sum"));
+    let send = |session: &Session, body| {
+        eventually("it counts", || session.send(&body)["system_version"].as_u64())
+    };
+    session.server = second.address;
+    for (name, value) in [("a", 1), ("b", 2), ("c", 4)] {
+        join(second.address, name, value);
+        send(&session, report(name, 5, value.into()));
+    }
+    assert_eq!(fault(&join(first.address, "a", 9)), "409 agent-conflict /node_id");
+    // The second owner reads these from the log, and the third from a checkpoint.
+    first.kill();
+    send(&session, withdrawal("b"));
+    let third = Node::start(&redis, QUICK);
+    second.kill();
+    session.server = third.address;
+    assert_eq!(send(&session, report("c", 5, 4.0)), 3, "it has counted in the first life");
+    send(&session, report("a", 6, 8.0));
+    session.holds(12.0);
+
+    first.start_again();
+    request(first.address, "DELETE /api/v1/swarm/agents/a", &[], b"");
+    eventually("the owner misses the agent", || {
+        (session.send(&report("a", 6, 8.0))["status"] == 403).then_some(())
+    });
+}
+
+#[test]
+fn without_the_redis_known_agents_go_on_and_others_are_to_try_again() {
+    let mut redis = Redis::start();
+    let node = Node::start(&redis, "");
+    let session = Session::open(node.address, None);
+    join(node.address, "a", 1);
+    redis.kill();
+    assert_eq!(join(node.address, "b", 2)["status"], 503);
+    let answer = session.send(&[report("a", 1, 3.0), report("b", 1, 5.0)].into());
+    assert_eq!(answer["results"][1]["problem"]["status"], 503, "{answer}");
+    session.holds(3.0);
+}
+
+#[test]
+fn reports_in_a_folder_outlast_parking_and_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().to_str().unwrap();
+    let mut server =
+        Process::start(&["--store", store, "--max-sessions", "1", "--rests-after", "100ms"]);
+    let mut session = Session::open(server.address, Some("sum"));
+    join(server.address, "a", 1);
+    join(server.address, "b", 2);
+    session.accepts(&report("a", 5, 3.0));
+    eventually("it makes room", || {
+        (post_json(server.address, "/api/v1/sessions", IDENTITY).status == 201).then_some(())
+    });
+    assert_eq!(get(server.address, &session.path()).json()["state"], "parked");
+    server.kill();
+    let server = Process::start(&["--store", store]);
+    session.server = server.address;
+    assert_eq!(fault(&session.send(&report("a", 4, 9.0))), "409 update-too-old /timestamp");
+    session.accepts(&report("b", 1, 4.0));
+    session.holds(7.0);
+}
