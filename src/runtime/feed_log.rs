@@ -46,6 +46,7 @@ pub struct NewEntry {
     pub name: u128,
     /// Tells it from another entry of the same name.
     pub content: u64,
+    #[serde(with = "serde_bytes")]
     pub record: Vec<u8>,
 }
 

@@ -206,7 +206,7 @@ impl Held {
 
 impl Growth {
     fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_extend(self, Vec::new()).expect("a Vec takes everything");
+        let mut bytes = postcard::to_allocvec(self).expect("a Vec takes everything");
         bytes.extend(*blake3::hash(&bytes).as_bytes());
         bytes
     }

@@ -135,12 +135,17 @@ fn what_a_feed_cannot_take_is_refused_by_member() {
         update[member] = value;
         update.to_string()
     };
+    let report = json!({
+        "type": "cost_report", "feed": "0", "node_id": "agent",
+        "local_costs": {"indices": [0], "values": [1]},
+    });
     let many = json!({"indices": vec![0; 32_769], "values": vec![1; 32_769]});
     for (path, body, pointer) in [
         (COSTS, with("feed", json!("a b")), "/feed"),
         (COSTS, with("feed", json!("a".repeat(65))), "/feed"),
         (COSTS, with("session_id", json!(session.rsplit('/').next())), "/feed"),
         (&format!("{session}/costs"), with("feed", json!("0")), "/feed"),
+        (COSTS, report.to_string(), "/feed"),
         (COSTS, with("propagation_depth", json!(0)), "/propagation_depth"),
         (COSTS, with("delta_costs", many), ""),
         ("/api/v1/sessions", following(json!([""])), "/options/feeds/0"),
