@@ -26,7 +26,7 @@ pub struct KeygenArguments {
     /// Where the secret is kept
     #[arg(value_name = "FILE")]
     key: PathBuf,
-    /// Add it to this list of validators, named as its file is without the extension
+    /// Add it to this list of validators, named as its file is without the extension. Not for lists of agents
     #[arg(long, value_name = "LIST")]
     add: Option<PathBuf>,
 }
@@ -40,6 +40,12 @@ pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
             folder.lock().map_err(at(list))?;
             let mut all = if list.exists() { read_list(list)?.all().to_vec() } else { vec![] };
             if !all.contains(&validator) {
+                if all.iter().any(|other| other.name == validator.name) {
+                    return Err(at(list)(format!(
+                        "another key is named `{}`: rename the file of this one",
+                        validator.name
+                    )));
+                }
                 all.push(validator.clone());
                 write_list(list, all)?;
             }

@@ -69,7 +69,11 @@ struct Given {
 
 pub fn run(arguments: &VerifyArguments) -> ExitCode {
     let given = match arguments.read() {
-        Ok(given) => given,
+        Ok(Some(given)) => given,
+        Ok(None) => {
+            say!("not certified: too few validators have signed");
+            return ExitCode::FAILURE;
+        }
         Err(fault) => return fail(Form::Text, &fault),
     };
     let mut misfits = given.misfits();
@@ -83,17 +87,17 @@ pub fn run(arguments: &VerifyArguments) -> ExitCode {
 }
 
 impl VerifyArguments {
-    fn read(&self) -> Result<Given, String> {
+    fn read(&self) -> Result<Option<Given>, String> {
         let matrix = self.matrix.as_deref().map(read_matrix_file).transpose();
-        let certificate = read_certificate(&self.certificate)?;
+        let Some(certificate) = read_certificate(&self.certificate)? else { return Ok(None) };
         let read_numbers = |path| read_numbers(path, certificate.statement.unknowns as usize);
-        Ok(Given {
+        Ok(Some(Given {
             validators: read_list(&self.validators)?,
             solution: self.solution.as_deref().map(read_numbers).transpose()?,
             matrix: matrix.map_err(|fault| fault.to_string())?.map(|system| system.into_parts().0),
             vector: self.vector.as_deref().map(read_numbers).transpose()?,
             certificate,
-        })
+        }))
     }
 
     /// What the flags ask of a statement in vain.
@@ -199,7 +203,8 @@ impl Given {
     }
 }
 
-fn read_certificate(path: &Path) -> Result<Certificate, String> {
+/// None if the file is an answer that says that there is none.
+fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
     /// Other answers of a server.
     #[derive(Deserialize)]
     struct Answer {
@@ -212,13 +217,11 @@ fn read_certificate(path: &Path) -> Result<Certificate, String> {
     let text = fs::read(path).map_err(at(path))?;
     match serde_json::from_slice(&text).map_err(at(path))? {
         Answer { statement: Some(_), .. } => serde_json::from_slice(&text).map_err(at(path)),
-        Answer { certificate: Some(certificate), x: None, .. } => Ok(certificate),
+        Answer { certificate: Some(certificate), x: None, .. } => Ok(Some(certificate)),
         Answer { detail: Some(detail), .. } => {
             Err(at(path)(format!("expected a certificate, found the problem {detail:?}")))
         }
-        Answer { certified: Some(false), .. } => {
-            Err(at(path)("it has no certificate: too few validators have signed"))
-        }
+        Answer { certified: Some(false), .. } => Ok(None),
         Answer { .. } => Err(at(path)("expected a certificate, with `statement` and `signatures`")),
     }
 }

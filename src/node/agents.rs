@@ -13,10 +13,11 @@ use crate::ids::{PublicKey, SessionId};
 use crate::node::messages::AskRoster;
 use crate::node::{Node, NodeError};
 use crate::policy::access::{Right, Tenant};
-use crate::policy::reports::{Author, CostReport};
+use crate::policy::reports::{AHEAD_MAX, Author, CostReport};
 use crate::policy::roster::{Roster, RosterChange, RosterRefusal};
 use crate::protocol::costs::signed_bytes;
 use crate::protocol::keys::{Hex, VerifyingKey};
+use crate::protocol::timestamp::Timestamp;
 use crate::runtime::moment::Moment;
 use crate::session::solve::SourcedDelta;
 
@@ -116,10 +117,15 @@ impl Node {
         let (roster, unknown) = self.roster_for(&tenant, &changes).await;
         let must_sign = self.has_listed_agents();
         let has_signatures = reports(&changes).any(|report| report.signature.is_some());
+        let now = self.parts.environment.clock.wall();
         let identify = move || {
             for report in changes.iter_mut().filter_map(|change| change.report.as_deref_mut()) {
+                let ahead = report.sent_at.map_or(Duration::ZERO, |unix_microseconds| {
+                    Timestamp { unix_microseconds }.since(now)
+                });
                 report.author = match (roster.0.get(&report.agent), report.signature) {
                     (None, _) => unknown,
+                    _ if ahead > AHEAD_MAX => Author::Ahead(ahead),
                     (Some(&key), None) if !must_sign => Author::Agent(key),
                     (Some(&key), _) if has_signed(key, session, report) => Author::Agent(key),
                     (Some(_), _) => Author::Impostor,

@@ -94,6 +94,8 @@ impl Totals {
             | Event::LinkRefused { .. }
             | Event::CopyDiffers { .. }
             | Event::Contradicted { .. }
+            | Event::QuorumMissed { .. }
+            | Event::ValidatorUnproven { .. }
             | Event::LedgerFailed { .. }
             | Event::PeerFound { .. }
             | Event::PeerLost { .. }
@@ -207,6 +209,8 @@ impl Reader {
             | Event::LinkRefused { .. }
             | Event::CopyDiffers { .. }
             | Event::Contradicted { .. }
+            | Event::QuorumMissed { .. }
+            | Event::ValidatorUnproven { .. }
             | Event::LedgerFailed { .. } => tracing::warn!(%node, "{event}"),
             Event::SessionOpened { .. }
             | Event::SessionRestored { .. }

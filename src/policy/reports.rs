@@ -2,6 +2,7 @@
 //! (`node/agents.rs`), and `cost_merge` makes one value of several.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
@@ -18,6 +19,8 @@ pub const REPORTED_MAX: f64 = 1e28;
 const _: () = assert!(AGENTS_MAX as f64 * REPORTED_MAX < VALUE_MAX);
 /// Agents whose latest timestamp is remembered. No list has as many, so a listed agent is never forgotten.
 const REMEMBERED_MAX: usize = 2 * ROSTER_MAX;
+/// How far the clock of an agent may be ahead. A report from the future would make all that follow look old.
+pub const AHEAD_MAX: Duration = Duration::from_secs(300);
 /// Entries that a refusal names.
 const NAMED_MAX: usize = 8;
 
@@ -49,6 +52,8 @@ pub enum Author {
     /// Its signature is wrong, or is required and missing.
     Impostor,
     Agent(PublicKey),
+    /// Its clock is ahead by so much, which is more than [`AHEAD_MAX`].
+    Ahead(Duration),
 }
 
 /// Why a report does not count, or an update that meets reports. Nothing of it was applied.
@@ -74,6 +79,7 @@ pub enum ReportRefusal {
         latest: i64,
         found: i64,
     },
+    Ahead(Duration),
     Confidence(f64),
     /// By position in the report.
     Costs(Vec<(usize, CostFault)>),
@@ -186,6 +192,7 @@ impl Reports {
             Author::Impostor => {
                 return Err(ReportRefusal::Impostor { is_signed: signature.is_some() });
             }
+            Author::Ahead(by) => return Err(ReportRefusal::Ahead(by)),
             Author::Unchecked => return Err(ReportRefusal::Unchecked),
         };
         report.check_numbers(order)?;

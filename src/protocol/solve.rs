@@ -166,7 +166,7 @@ impl Members {
             }
             "initial_guess" if reader.null()? => {}
             "initial_guess" => self.initial_guess = reader.numbers()?,
-            "method" => self.options.read(reader, name)?,
+            "method" | "feeds" | "cost_aggregation" => self.options.read(reader, name)?,
             "options" => self.options.read_all(reader)?,
             "type" => {
                 let found = reader.describe()?;

@@ -179,6 +179,16 @@ pub enum Event {
         session: SessionId,
         validator: String,
     },
+    /// Too few validators have confirmed a state. It is told again only after a certificate.
+    QuorumMissed {
+        session: SessionId,
+        signed: usize,
+        quorum: usize,
+    },
+    /// A node says that it is a validator, and its signature does not fit the list of this one.
+    ValidatorUnproven {
+        peer: SocketAddr,
+    },
     /// This validator cannot write down what it would sign.
     LedgerFailed {
         fault: String,
@@ -194,6 +204,7 @@ impl Event {
             | Self::Relayed { session, .. }
             | Self::CopyFetched { session, .. }
             | Self::CopyDiffers { session, .. }
+            | Self::QuorumMissed { session, .. }
             | Self::Contradicted { session, .. }
             | Self::ListenerLeft { session, .. }
             | Self::QuantumStarted { session, .. }
@@ -219,6 +230,7 @@ impl Event {
             | Self::DrainStarted { .. }
             | Self::LinkRefused { .. }
             | Self::LedgerFailed { .. }
+            | Self::ValidatorUnproven { .. }
             | Self::PeerFound { .. }
             | Self::PeerLost { .. } => None,
         }
@@ -350,6 +362,12 @@ impl fmt::Display for Event {
             }
             Self::Contradicted { session, validator } => {
                 write!(f, "contradicted {session} {validator}")
+            }
+            Self::QuorumMissed { session, signed, quorum } => {
+                write!(f, "quorum_missed {session}: {signed} have signed, it takes {quorum}")
+            }
+            Self::ValidatorUnproven { peer } => {
+                write!(f, "validator_unproven {peer}: it has another list of validators")
             }
             Self::LedgerFailed { fault } => write!(f, "ledger_failed {fault}"),
             Self::PeerFound { peer } => write!(f, "peer_found {peer}"),

@@ -257,6 +257,14 @@ impl ConsensusCoordinator {
             self.answer_readers(ctx);
         }
         if is_latest(&self.decided) {
+            let Certification { certified, signed, quorum, .. } = outcome;
+            if !certified && self.decided.as_ref().is_none_or(|(_, before)| before.certified) {
+                self.around.environment.recorder.record(Event::QuorumMissed {
+                    session: self.id,
+                    signed,
+                    quorum,
+                });
+            }
             self.decided = Some((number, outcome));
         }
         self.tell_consensus();

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, watch};
 use crate::ids::{FeedPosition, UpdateKey, UpdateSource};
 use crate::policy::durability::Persistence;
 use crate::policy::idempotence;
+use crate::protocol::costs::NAME_BYTES_MAX;
 use crate::protocol::record::{feed_update_from_bytes, feed_update_to_bytes};
 use crate::runtime::environment::Environment;
 use crate::runtime::feed_log::{
@@ -213,9 +214,9 @@ impl Log {
         }
         let steps = entries.into_iter().map(|Entry { previous, position, record }| {
             // Sessions remember names, too, and for longer than a feed that is trimmed or lost. There the names of
-            // one feed must not meet those of another, or those of direct updates.
+            // one feed must not meet those of another, or those of direct updates, which are shorter.
             let scoped = |it: UpdateSource| UpdateSource {
-                node: format!("{}\0{}", feed.name, it.node),
+                node: format!("{:NAME_BYTES_MAX$} {}", feed.name.to_string(), it.node),
                 ..it
             };
             let update = feed_update_from_bytes(&record).ok();

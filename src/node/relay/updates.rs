@@ -87,7 +87,7 @@ impl Node {
             };
             if matches!(failure, Failure::Unanswered(_))
                 && !self.parts.environment.makes(Mistake::RepeatsUnnamedUpdates)
-                && batch.decide(&CostVerdict::OutcomeUnknown, |it| !it.is_repeatable())
+                && batch.decide(&CostVerdict::OutcomeUnknown, |it| it.source.is_none())
             {
                 return Ok(batch.verdicts(None));
             }

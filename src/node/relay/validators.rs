@@ -21,6 +21,7 @@ use crate::protocol::keys::Hex;
 use crate::protocol::validators::Validator;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
+use crate::runtime::event::Event;
 use crate::runtime::keys::Keys;
 use crate::runtime::storage::{Contact, Peer};
 use crate::swarm::consensus_coordinator::Surroundings;
@@ -110,12 +111,20 @@ impl Relay {
             self.clock().within(self.endpoint.lease, self.ask(peer, Task::Introduce)).await;
         let Some(Some(Answer::Introduction(signed))) = answer else { return };
         let message = validation.introduction(peer.key);
+        let claims = signed.is_some();
         let proven = signed.filter(|it| {
             validation.keys.validators.has_signed(&it.validator, &message, &it.signature)
         });
         let (others, mut introduced) = (self.others(), validation.introduced());
         introduced.retain(|key, _| others.iter().any(|other| other.key == Some(*key)));
-        introduced.insert(peer.key, proven.map(|signed| signed.validator));
+        let is_false = claims && proven.is_none();
+        if introduced.insert(peer.key, proven.map(|signed| signed.validator)).is_none() && is_false
+        {
+            self.endpoint
+                .environment
+                .recorder
+                .record(Event::ValidatorUnproven { peer: peer.address.socket });
+        }
     }
 
     async fn ask_witness(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::ids::SessionId;
 use crate::policy::reports::{
-    AGENTS_MAX, CostFault, CostReport, REPORTED_MAX, ReportRefusal, ReportedEntry,
+    AGENTS_MAX, AHEAD_MAX, CostFault, CostReport, REPORTED_MAX, ReportRefusal, ReportedEntry,
 };
 use crate::protocol::costs::edits::{Edits, ignore, missing};
 use crate::protocol::costs::update::{microseconds_of, name_of, quoted, session_of};
@@ -203,6 +203,17 @@ impl Receipt {
                 let expected = format!("a time after {latest}, that of the agent's latest report");
                 about(ProblemKind::UpdateTooOld, "timestamp", &expected, found)
                     .with_way_out("report the present values with a later `timestamp`")
+            }
+            ReportRefusal::Ahead(by) => {
+                let expected =
+                    format!("a time at most {} s ahead of the server's", AHEAD_MAX.as_secs());
+                about(
+                    ProblemKind::InvalidRequest,
+                    "timestamp",
+                    &expected,
+                    format!("one {} s ahead", by.as_secs()),
+                )
+                .with_way_out("set the clock of the agent")
             }
             ReportRefusal::Confidence(found) => about(
                 ProblemKind::InvalidRequest,

@@ -79,11 +79,6 @@ impl SourcedDelta {
     pub fn edits(&self) -> usize {
         self.delta.len() + self.report.as_ref().map_or(0, |report| report.costs.len())
     }
-
-    /// Whether it may be sent again when nobody knows if it has counted.
-    pub fn is_repeatable(&self) -> bool {
-        self.source.is_some() || self.report.as_ref().is_some_and(|report| report.sent_at.is_some())
-    }
 }
 
 /// What became of one change.

@@ -160,6 +160,7 @@ fn a_bad_report_is_refused_by_member_and_changes_nothing() {
         ("computation_confidence", json!(1.5), "422 invalid-request", ""),
         ("timestamp", json!("noon"), "422 invalid-request", ""),
         ("timestamp", json!(1.7e15), "422 invalid-request", ""),
+        ("timestamp", json!("2200-01-01T00:00:00Z"), "422 invalid-request", ""),
         ("timestamp", json!(4), "409 update-too-old", ""),
         ("signature", json!("ab"), "422 invalid-request", ""),
         ("signature", json!("ab".repeat(64)), "403 invalid-signature", ""),

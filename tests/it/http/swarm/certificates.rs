@@ -144,6 +144,8 @@ fn too_few_validators_certify_nothing_until_enough_are_there() {
         json!(["certified", "signed", "quorum", "certificate"].map(|it| &answer[it])),
         json!([false, 2, 3, null])
     );
+    folder.write("answer.json", &answer);
+    folder.expect("verify-certificate answer.json --validators validators.json", 1, "too few");
     let problem = get(other.address, &format!("{session}/certificate?wait_ms=0")).json();
     assert_eq!(problem["type"], "/problems/no-quorum");
     assert!(problem["detail"].as_str().unwrap().starts_with("2 of 4"), "{problem}");
@@ -299,7 +301,7 @@ fn a_server_that_is_no_validator_has_the_updates_of_a_feed_certified() {
         &redis,
         &format!("{PATIENT} --validators {}/validators.json", folder.0.path().display()),
     );
-    let session = owner.open(&SYSTEM.replace("true", r#"true, "feeds": ["prices"]"#));
+    let session = owner.open(&SYSTEM.replace("true}", r#"true}, "feeds": ["prices"]"#));
     for version in 1..10 {
         assert_eq!(
             validator.add("/api/v1/swarm", json!({ "feed": "prices" })).json()["status"],
