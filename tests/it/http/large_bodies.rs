@@ -65,9 +65,13 @@ fn send_large(socket: &mut TcpStream) -> usize {
 
 /// A server whose memory is counted as it is used. Huge pages would round every part of it up to 2 MB, by an amount that
 /// changes from run to run; a system without them has nothing to turn off.
+///
+/// It has solved once. What the first request sets up in server and client is no part of what a body costs.
 fn measured_server() -> TestServer {
     let _ = disable_transparent_huge_pages(true);
-    TestServer::with(|http, _| http.threads = 1)
+    let server = TestServer::with(|http, _| http.threads = 1);
+    assert!(post_json(server.address, "/api/v1/solve-stream", &dense_ones(2)).frames().count() > 0);
+    server
 }
 
 #[test]
@@ -122,8 +126,6 @@ fn dense_ones(rows: usize) -> String {
 fn the_shortest_tokens_grow_by_no_more_than_stated() {
     let server = measured_server();
     let body = dense_ones(2_000);
-    // What answers are held against is made when the first one comes.
-    assert!(post_json(server.address, "/api/v1/solve-stream", &dense_ones(2)).frames().count() > 0);
     let before = peak_bytes(std::process::id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], 4_000_000);
