@@ -139,7 +139,7 @@ impl Invariant {
             }
             Self::LiarsCertifyNothing => {
                 "Liars get no false claim and no second system certified, and no honest node blamed; \
-                 lying witnesses prevent no certificate."
+                 a session at rest gets a certificate unless its owner still lies."
             }
             Self::SessionsHaveOneOwner => {
                 "No two nodes hold a valid token for one session, and a stale one writes nothing."

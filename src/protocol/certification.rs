@@ -101,6 +101,14 @@ pub struct Contradiction {
     pub votes: Vec<Vote>,
 }
 
+impl Certification {
+    /// Whether the quorum is missed only because witnesses have signed something else for this version or a later one.
+    pub fn is_superseded(&self) -> bool {
+        let superseded = self.witnesses.iter().filter(|it| it.said == Said::Superseded).count();
+        !self.certified && self.signed + superseded >= self.quorum
+    }
+}
+
 impl Said {
     /// For people: what follows the name of the validator.
     pub fn predicate(self) -> &'static str {

@@ -462,6 +462,8 @@ pub enum FromCoordinator {
     WantsState,
     /// The same, but not before the solve has worked again.
     WantsNextState,
+    /// Witnesses would sign the state under a later version. A busy session ignores this until the next ballot.
+    WantsNewLife,
     Decided(SwarmConsensus),
 }
 

@@ -39,8 +39,6 @@ struct Seen {
     confirmed: BTreeMap<Version, Vec<Confirmed>>,
     solutions: BTreeMap<Digest, Arc<Vec<f64>>>,
     made_up: BTreeMap<Version, KnownSystem>,
-    /// Versions for which an owner has given different systems to different witnesses.
-    split: BTreeSet<Version>,
     /// Versions that were proposed only to witnesses that had signed in a later life.
     outlived: BTreeSet<Version>,
     /// When the owner of a session has lied last, in each life.
@@ -56,8 +54,7 @@ struct Confirmed {
 
 impl Audit {
     pub fn new(validators: Validators, liars: BTreeSet<String>) -> Self {
-        let (accounts, confirmed, solutions, made_up, split, outlived, owner_lies) =
-            Default::default();
+        let (accounts, confirmed, solutions, made_up, outlived, owner_lies) = Default::default();
         let seen = Seen {
             validators,
             liars,
@@ -65,7 +62,6 @@ impl Audit {
             confirmed,
             solutions,
             made_up,
-            split,
             outlived,
             owner_lies,
         };
@@ -110,10 +106,6 @@ impl Audit {
         self.seen().made_up.insert(version_of(statement), KnownSystem::new(system, 0.0));
     }
 
-    pub fn see_split(&self, statement: &Statement) {
-        self.seen().split.insert(version_of(statement));
-    }
-
     pub fn see_outlived(&self, statement: &Statement) {
         self.seen().outlived.insert(version_of(statement));
     }
@@ -129,12 +121,9 @@ impl Audit {
         own.map(|it| (it.statement.session_id, it.statement.clone())).collect()
     }
 
-    /// Since when the owner has put nothing in the way of a certificate of this version. None if it has split the
-    /// witnesses: they sign no second system, so there may never be one.
-    pub fn unhindered_since(&self, session: SessionId, version: SystemVersion) -> Option<Moment> {
-        let seen = self.seen();
-        let lied = seen.owner_lies.get(&(session, life_of(version.0))).copied();
-        (!seen.split.contains(&(session, version))).then(|| lied.unwrap_or_default())
+    /// Since when the owner has put nothing in the way of a certificate of this version.
+    pub fn unhindered_since(&self, session: SessionId, version: SystemVersion) -> Moment {
+        self.seen().owner_lies.get(&(session, life_of(version.0))).copied().unwrap_or_default()
     }
 
     /// Judges all that was signed, and what honest nodes have made of it.

@@ -62,13 +62,8 @@ impl CertificateAsker {
                 self.note("is certified at rest".to_owned());
                 return self.report(Invariant::LiarsCertifyNothing, None);
             }
-            let Some(since) = self.audit.unhindered_since(self.session, version) else {
-                return self.note("gives up: the owner has split the witnesses".to_owned());
-            };
+            let since = self.audit.unhindered_since(self.session, version);
             if self.machines.calm_since(began.max(since)) > wait_max {
-                if self.trace.has_gone_back(self.session, version) {
-                    return self.note("gives up: the store has forgotten a life".to_owned());
-                }
                 let detail =
                     format!("version {} has no certificate after {wait_max:?} at rest", version.0);
                 return self.report(

@@ -208,7 +208,6 @@ impl Liar {
             }
             // Over eight versions, each subset of three witnesses gets the other system.
             (SplitSystems, _) if version.0 >> (peer.0 % 3) & 1 == 1 => {
-                audit.see_split(statement);
                 (statement, self.make_up(statement).into())
             }
             (SecondSystem, Some(signed)) if self.tried.insert((session, signed.system_version)) => {

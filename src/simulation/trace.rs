@@ -128,11 +128,6 @@ impl Trace {
         self.with(|lines| lines.story.lines.iter().rev().find_map(acceptor))
     }
 
-    /// See [`Story::has_gone_back`].
-    pub fn has_gone_back(&self, session: SessionId, version: SystemVersion) -> bool {
-        self.with(|lines| lines.story.has_gone_back(session, version))
-    }
-
     /// Ends the story; what happens afterwards is no part of it.
     pub fn end(&self) -> Story {
         self.with(|lines| std::mem::take(&mut lines.story))
@@ -217,11 +212,6 @@ impl Story {
     pub fn has_repeated_a_life(&self, session: SessionId) -> bool {
         self.lives(session)
             .any(|life| self.lives(session).filter(|other| *other == life).count() > 1)
-    }
-
-    /// Whether a session that is at this version has been in the same life once before, or in a later one.
-    pub fn has_gone_back(&self, session: SessionId, version: SystemVersion) -> bool {
-        self.lives(session).filter(|life| *life >= life_of(version.0)).count() > 1
     }
 
     /// In the order in which they began.

@@ -282,8 +282,8 @@ impl FrameReceiver {
         self
     }
 
-    /// The same for a stream that goes on if its sender is dropped before the end, or if its session moves. `resume` is
-    /// then given a new sender, and told where the listener stands.
+    /// The same for a stream that goes on if its sender is dropped before the end, or if its session moves or is parked.
+    /// `resume` is then given a new sender, and told where the listener stands.
     pub fn resumed_by(
         mut self,
         position: Position,
@@ -325,8 +325,10 @@ impl FrameReceiver {
             let may_go_on = self.ended
                 && !self.way.state().is_final
                 && !self.socket.0.was_cut.load(Ordering::Relaxed);
-            let goes_on =
-                may_go_on && batch.as_mut().is_none_or(|it| it.drop_end(EndReason::Moved));
+            let has_left = |batch: &mut FrameBatch| {
+                batch.drop_end(EndReason::Moved) || batch.drop_end(EndReason::Parked)
+            };
+            let goes_on = may_go_on && batch.as_mut().is_none_or(has_left);
             batch.iter().for_each(|batch| resumption.position.advance(batch));
             if goes_on {
                 let (sender, mut former) = frame_channel(&self.socket);

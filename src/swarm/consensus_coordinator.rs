@@ -4,6 +4,9 @@
 //! Routine ballots follow each other with a pause, until the present state has its certificate. A client that sends a
 //! nonce gets a ballot of its own.
 //!
+//! Witnesses never take a signature back. If they have signed another system for the present version, the session begins
+//! a new life, and with it new versions.
+//!
 //! The coordinator has its own copy of the system. So the solve never stops for a digest, and a witness can be sent the
 //! very version that a proposal is about.
 
@@ -244,8 +247,15 @@ impl ConsensusCoordinator {
     /// Takes no more votes on a ballot.
     fn close(&mut self, number: u64, ctx: &mut Context<Self>) {
         let Some(Open { ballot, .. }) = self.ballots.remove(&number) else { return };
-        self.decide(number, ballot.outcome(), ctx);
-        self.answer(|_, client| client.ballot == Some(number), &Ok(ballot.outcome()), ctx);
+        let outcome = ballot.outcome();
+        if outcome.is_superseded() {
+            // Not at once: the next life may be superseded, too.
+            self.later(PAUSE, ctx, |coordinator, _| {
+                coordinator.tell(FromCoordinator::WantsNewLife)
+            });
+        }
+        self.decide(number, outcome.clone(), ctx);
+        self.answer(|_, client| client.ballot == Some(number), &Ok(outcome), ctx);
     }
 
     /// A ballot has found its quorum or is over. Late votes bring it here again.

@@ -157,23 +157,25 @@ impl Node {
     async fn certify_here(
         &self,
         session: SessionId,
-        mut request: CertificateRequest,
+        request: CertificateRequest,
     ) -> Result<Certification, NodeError> {
+        let clock = &self.parts.environment.clock;
+        let deadline = clock.now().after(request.patience);
         // The present version has all that feeds have acknowledged.
         if !matches!(request.wanted, Wanted::AtLeast(Some(_)))
             && self.find(Right::Read, session).await?.feeds.is_some()
         {
-            let (clock, began) =
-                (&self.parts.environment.clock, self.parts.environment.clock.now());
             clock
                 .within(request.patience, self.catch_up_here(session))
                 .await
                 .ok_or(QuestionUnavailable::NotCertifiedYet)??;
-            request.patience = request.patience.saturating_sub(clock.now().since(began));
         }
         let ask = |handle: &SessionHandle| {
             let (answer, answered) = oneshot::channel();
-            handle.certificate.do_send(AskCertificate { request: request.clone(), answer });
+            // The session may be asked in several lives.
+            let patience = deadline.since(clock.now());
+            let request = CertificateRequest { patience, ..request.clone() };
+            handle.certificate.do_send(AskCertificate { request, answer });
             async { answered.await.map_err(|_| MailboxError::Closed) }
         };
         self.ask_here(session, ask).await

@@ -92,9 +92,17 @@ impl State {
                 (certifying.is_wanted, certifying.is_known) = (true, false)
             }
             FromCoordinator::WantsNextState => certifying.is_wanted = true,
+            FromCoordinator::WantsNewLife => return self.begin_new_life(),
             FromCoordinator::Decided(consensus) => certifying.consensus = consensus,
         }
         self.go_on();
+    }
+
+    /// Leaves for the store if that loses nothing. Whoever listens or asks has it taken up again.
+    fn begin_new_life(&mut self) {
+        if self.is_at_rest() && self.log.is_empty() && self.log.is_complete() {
+            self.leave_for_store();
+        }
     }
 
     /// Gives a solved state to a coordinator that waits for one. Has it announced again if the stream lacks its votes.

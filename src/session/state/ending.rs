@@ -70,16 +70,21 @@ impl State {
             detail: format!("a solver worker failed: {}", failure.message),
             way_out: Some(way_out.to_owned()),
         })]);
-        if goes_on {
-            self.effects.insert(0, Effect::HasLeft);
-            self.stay();
-            let last = self.told.sequence.next();
-            self.log.keep_closing(last, self.now, &mut self.effects);
-            // Nothing of what was out is written anywhere: it can be sent again.
-            self.refuse_waiting(CostsUnavailable::Parked);
+        match goes_on {
+            true => self.leave_for_store(),
+            false => self.end(ends.unwrap_or(EndReason::InternalError)),
         }
-        let reason = if goes_on { EndReason::Parked } else { EndReason::InternalError };
-        self.end(ends.unwrap_or(reason));
+    }
+
+    /// Ends here at once, to go on from what the store has.
+    pub(super) fn leave_for_store(&mut self) {
+        self.effects.insert(0, Effect::HasLeft);
+        self.stay();
+        let last = self.told.sequence.next();
+        self.log.keep_closing(last, self.now, &mut self.effects);
+        // Nothing of what was out is written anywhere: it can be sent again.
+        self.refuse_waiting(CostsUnavailable::Parked);
+        self.end(EndReason::Parked);
     }
 
     fn refuse_waiting(&mut self, refusal: CostsUnavailable) {

@@ -115,18 +115,32 @@ fn two_liars_of_four_are_too_many_and_the_judge_says_so() {
     check_found(&run(&planned(4, &[(0, "silence"), (1, "silence")], ""), 1), "has no certificate");
 }
 
-/// Safe, but not what one would wish: the session should begin a life that no witness has seen.
+/// Witnesses have refused a version, and both sessions get their two certificates at rest all the same.
+#[track_caller]
+fn check_certified_in_a_new_life(outcome: &WorldOutcome) {
+    let WorldOutcome { findings, trace, .. } = outcome;
+    assert_eq!(findings.violations, []);
+    assert!(trace.contains("Superseded, Superseded"), "{trace}");
+    assert_eq!(trace.matches("is certified at rest").count(), 4, "{trace}");
+}
+
 #[test]
-fn a_session_whose_takeover_the_store_forgets_gets_no_certificate_for_versions_that_it_repeats() {
+fn a_session_whose_owner_has_split_the_witnesses_is_certified_in_a_new_life() {
+    let lie = "{ kind: split_systems, at: 0 s, lasts: 2 s }";
+    check_certified_in_a_new_life(&run(
+        &planned(4, &[], lie).replacen("updates: 12", "updates: 7", 1),
+        1,
+    ));
+}
+
+#[test]
+fn so_is_one_that_repeats_versions_because_the_store_has_forgotten_its_takeover() {
     let faults = "{ at: 200 ms, kind: crash }, { at: 280 ms, kind: store_loses_latest }, \
                   { at: 280100us, kind: crash }";
-    let outcome = run(&planned(4, &[], faults).replace("every: 70", "every: 20"), 1);
-    assert_eq!(outcome.findings.violations, []);
-    assert!(
-        outcome.trace.contains("gives up: the store has forgotten a life"),
-        "{}",
-        outcome.trace
-    );
+    check_certified_in_a_new_life(&run(
+        &planned(4, &[], faults).replace("every: 70", "every: 20"),
+        1,
+    ));
 }
 
 /// The update waits for a checkpoint. The worker fails while it announces votes, and then the checkpoint turns out lost.

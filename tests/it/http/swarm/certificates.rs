@@ -15,6 +15,8 @@ use crate::storage::Redis;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const WEIR: &str = env!("CARGO_BIN_EXE_weir");
+/// Versions in one life of a session.
+const LIFE: u64 = 10_000_000_000;
 const SYSTEM: &str =
     r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"swarm_enabled": true}}"#;
 
@@ -339,7 +341,44 @@ fn a_parked_session_is_certified_again_when_it_is_back() {
     let back = eventually("it is back", || {
         Some(node.get(&format!("{first}/certificate"))).filter(|it| it.status == 200)
     });
-    assert!(back.json()["statement"]["system_version"].as_u64() >= Some(10_000_000_000));
+    assert!(back.json()["statement"]["system_version"].as_u64() >= Some(LIFE));
+}
+
+/// A validator whose Redis has lost all that came after the opening of its session. It has signed in this `life`, and is
+/// in life 1 now.
+fn after_the_loss_of(life: u64) -> (Node, String, Redis, Folder) {
+    let (redis, folder) = (Redis::start(), Folder::of(1));
+    let mut node = folder.start(&redis, 0, PATIENT);
+    let session = node.open(SYSTEM);
+    let key = session.replace("/api/v1/sessions/", "weir:session:");
+    node.kill();
+    assert_eq!(redis.ask(&["COPY", &key, "earlier"]), "1\n");
+    // As if it had been taken up and released.
+    redis.ask(&["XADD", &key, &format!("{}-99", life - 1), "owner", ""]);
+    node.start_again();
+    node.add(&session, json!({}));
+    let signed = node.get(&format!("{session}/certificate?settled=1")).json();
+    assert_eq!(signed["statement"]["system_version"], life * LIFE + 1);
+    node.kill();
+    assert_eq!(redis.ask(&["RENAME", "earlier", &key]), "OK\n");
+    node.start_again();
+    (node, session, redis, folder)
+}
+
+#[test]
+fn a_session_that_repeats_signed_versions_is_certified_in_a_new_life_and_its_stream_goes_on() {
+    let (node, session, _redis, _folder) = after_the_loss_of(2);
+    let mut frames = node.get(&format!("{session}/stream")).frames();
+    let certified = frames.find_map(|it| it["swarm_consensus"]["certified_version"].as_u64());
+    assert_eq!(certified, Some(3 * LIFE));
+}
+
+#[test]
+fn a_client_waits_no_longer_than_it_said_however_many_lives_that_takes() {
+    let (node, session, _redis, _folder) = after_the_loss_of(1_000);
+    let answer = get(node.address, &format!("{session}/certificate?wait_ms=1500")).json();
+    let kind = answer["type"].as_str().unwrap_or_else(|| panic!("{answer}"));
+    assert!(["/problems/no-quorum", "/problems/solution-not-ready"].contains(&kind), "{answer}");
 }
 
 #[test]
