@@ -54,7 +54,7 @@ def misfit(certificate, validators, solution=None):
             return "a validator has signed twice"
         if len(signatures) < 2 * len(keys) // 3 + 1:
             return "too few validators have signed"
-        for x in (certificate.get("x"), None if solution is None else solution["x"]):
+        for x in (certificate.get("x"), solution["x"] if isinstance(solution, dict) else solution):
             if x is not None and digest(x) != unhex(statement["solution_digest"]):
                 return "it is about another solution"
     except (AttributeError, CryptoError, KeyError, TypeError, ValueError, struct.error) as error:
@@ -63,4 +63,9 @@ def misfit(certificate, validators, solution=None):
 
 
 if __name__ == "__main__":
-    sys.exit(misfit(*(json.loads(Path(name).read_bytes()) for name in sys.argv[1:])))
+    if len(sys.argv) not in (3, 4):
+        sys.exit(__doc__)
+    documents = [json.loads(Path(name).read_bytes()) for name in sys.argv[1:]]
+    if found := misfit(*documents):
+        sys.exit(f"not certified: {found}")
+    print("certified:", json.dumps(documents[0].get("certificate", documents[0])["statement"], indent=2))

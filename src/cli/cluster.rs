@@ -122,9 +122,12 @@ fn make_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
     if !list.exists() {
         std::fs::create_dir_all(folder).map_err(at(folder))?;
         write_list(list, validators()?)?;
-    } else if !keys.iter().all(|key| key.exists()) || read_list(list)?.all() != validators()? {
+    }
+    let listed = read_list(list)?;
+    if !keys.iter().all(|key| key.exists()) || listed.all() != validators()? {
         return Err(format!(
-            "{LIST} lists other validators than {nodes} of {KEYS}/: move it away, or start in another folder"
+            "{LIST} lists {} validators, which are not {nodes} with keys in {KEYS}/: move it away, or start in another folder",
+            listed.all().len()
         ));
     }
     Ok(keys)

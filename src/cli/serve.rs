@@ -326,7 +326,8 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             Err(code) => return code,
         };
         let links = http.links.clone().map(|links| links as _);
-        let node = Node::launch_with(&node, NodeId(0), storage, links, keys, recording);
+        // The log names the node. By its port it differs from the others on this machine.
+        let node = Node::launch_with(&node, NodeId(bound.port()), storage, links, keys, recording);
         if let Err(code) = restore(&node).await {
             return code;
         }

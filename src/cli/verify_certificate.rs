@@ -11,8 +11,10 @@ use serde::Deserialize;
 use super::keygen::{at, read_list};
 use super::{Form, fail};
 use crate::protocol::certificate::{Certificate, Statement, matrix_digest, vector_digest};
+use crate::protocol::solve::{SolveRequest, invalid_system};
 use crate::protocol::validators::Validators;
 use crate::runtime::system_files::read_matrix_file;
+use crate::solver::assembly::assemble;
 use crate::solver::matrix_file::{MatrixFileError, read_rhs};
 use crate::solver::matrix_market::MatrixMarketError;
 use crate::solver::replica::Replica;
@@ -41,13 +43,14 @@ pub struct VerifyArguments {
     /// The list of validators, from somebody whom you trust
     #[arg(long, value_name = "FILE", env = "WEIR_VALIDATORS")]
     validators: PathBuf,
-    /// x: what GET …/solution has answered, an array in JSON, or a file of Matrix Market or NumPy
+    /// x: what GET …/solution has answered (JSON or binary), an array in JSON, or a file of Matrix Market or NumPy
     #[arg(long, value_name = "FILE")]
     solution: Option<PathBuf>,
-    /// A, with all changes up to the certified version, in a file as `weir solve` reads it
+    /// A, with all changes up to the certified version, in a file as `weir solve` reads it. A file named *.json holds
+    /// the rows, or the request that has opened the session
     #[arg(long, value_name = "FILE")]
     matrix: Option<PathBuf>,
-    /// b, with all changes up to the certified version: an array in JSON, or a file of Matrix Market or NumPy
+    /// b, with all changes up to the certified version: an array in JSON, that request, or a file of Matrix Market or NumPy
     #[arg(long, value_name = "FILE")]
     vector: Option<PathBuf>,
     /// The certified relative residual has to be at most this
@@ -88,13 +91,12 @@ pub fn run(arguments: &VerifyArguments) -> ExitCode {
 
 impl VerifyArguments {
     fn read(&self) -> Result<Option<Given>, String> {
-        let matrix = self.matrix.as_deref().map(read_matrix_file).transpose();
         let Some(certificate) = read_certificate(&self.certificate)? else { return Ok(None) };
         let read_numbers = |path| read_numbers(path, certificate.statement.unknowns as usize);
         Ok(Some(Given {
             validators: read_list(&self.validators)?,
             solution: self.solution.as_deref().map(read_numbers).transpose()?,
-            matrix: matrix.map_err(|fault| fault.to_string())?.map(|system| system.into_parts().0),
+            matrix: self.matrix.as_deref().map(read_matrix).transpose()?,
             vector: self.vector.as_deref().map(read_numbers).transpose()?,
             certificate,
         }))
@@ -226,19 +228,45 @@ fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
     }
 }
 
+fn read_matrix(path: &Path) -> Result<CsrMatrix, String> {
+    if path.extension().is_none_or(|extension| extension != "json") {
+        return Ok(read_matrix_file(path).map_err(|fault| fault.to_string())?.into_parts().0);
+    }
+    let mut text = fs::read(path).map_err(at(path))?;
+    if text.trim_ascii_start().starts_with(b"[") {
+        text = [br#"{"vector": [], "matrix": "#, &text[..], b"}"].concat();
+    }
+    let matrix = SolveRequest::from_json(&text).and_then(|request| {
+        let SolveRequest { rows, cols, arrays, places, .. } = request;
+        assemble(rows, cols, arrays).map_err(|faults| invalid_system(&places, faults))
+    });
+    matrix.map_err(|problem| at(path)(problem.detail))
+}
+
+/// Binary numbers have no header, and may begin with any byte. So they are tried last.
 fn read_numbers(path: &Path, unknowns: usize) -> Result<Vec<f64>, String> {
+    let bytes = fs::read(path).map_err(at(path))?;
+    parse_numbers(path, &bytes, unknowns).or_else(|fault| match bytes.as_chunks() {
+        (numbers, []) if numbers.len() == unknowns => {
+            Ok(numbers.iter().copied().map(f64::from_le_bytes).collect())
+        }
+        _ => Err(fault),
+    })
+}
+
+fn parse_numbers(path: &Path, text: &[u8], unknowns: usize) -> Result<Vec<f64>, String> {
     #[derive(Deserialize)]
     struct Solution {
+        #[serde(alias = "vector")]
         x: Vec<f64>,
     }
-    let text = fs::read(path).map_err(at(path))?;
     match text.trim_ascii_start().first() {
-        Some(b'[') => serde_json::from_slice(&text).map_err(at(path)),
-        Some(b'{') => serde_json::from_slice(&text).map(|Solution { x }| x).map_err(at(path)),
-        _ => match read_rhs(text.as_slice(), unknowns) {
+        Some(b'[') => serde_json::from_slice(text).map_err(at(path)),
+        Some(b'{') => serde_json::from_slice(text).map(|Solution { x }| x).map_err(at(path)),
+        _ => match read_rhs(text, unknowns) {
             // It can be read, and does not fit.
             Err(MatrixFileError::Text(MatrixMarketError::RhsShape { rows, cols: 1, .. })) => {
-                read_rhs(text.as_slice(), rows).map_err(at(path))
+                read_rhs(text, rows).map_err(at(path))
             }
             read => read.map_err(at(path)),
         },

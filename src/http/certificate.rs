@@ -40,9 +40,17 @@ pub async fn certify(
     session: SessionId,
     request: CertificateRequest,
 ) -> Result<Certification, HttpProblem> {
-    let outcome = access.node.certify(session, request).await?;
+    let outcome = access.node.certify(session, request).await.map_err(HttpProblem::from);
+    let is_late = matches!(&outcome, Err(it) if it.0.kind == ProblemKind::SolutionNotReady);
+    let obstacle = if is_late { access.node.status(session).await?.obstacle } else { None };
     access.confirm().await?;
-    Ok(outcome)
+    obstacle.map_or(outcome, |obstacle| Err(unsolved(&obstacle).into()))
+}
+
+/// Waiting does not help, so it names no time to ask again.
+fn unsolved(obstacle: &str) -> Problem {
+    Problem::new(ProblemKind::SolutionNotReady, format!("there is nothing to certify: {obstacle}"))
+        .with_way_out("change the system so that it can be solved")
 }
 
 fn no_quorum(Certification { signed, quorum, witnesses, .. }: &Certification) -> Problem {

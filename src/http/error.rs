@@ -97,8 +97,11 @@ impl From<NodeError> for HttpProblem {
             NodeError::Feed(FeedFault::TooMany(_)) => {
                 Problem::new(ProblemKind::TooManyFeeds, detail).with_way_out("use a feed that is there")
             }
-            NodeError::Store(_) | NodeError::Feed(FeedFault::Store(_)) => Problem::new(ProblemKind::StoreUnavailable, detail)
+            NodeError::Store(_) => Problem::new(ProblemKind::StoreUnavailable, detail)
                 .with_retry_after(RETRY_AFTER_LIMIT),
+            NodeError::Feed(FeedFault::Store(_)) => Problem::new(ProblemKind::StoreUnavailable, detail)
+                .with_retry_after(RETRY_AFTER_LIMIT)
+                .with_way_out("ask again; a solution can be read meanwhile without `settled`"),
             NodeError::NotForgotten { .. } => Problem::new(ProblemKind::StoreUnavailable, detail)
                 .with_retry_after(RETRY_AFTER_LIMIT)
                 .with_way_out(
@@ -166,15 +169,14 @@ impl From<QuestionUnavailable> for Problem {
             }
             QuestionUnavailable::NotCertified => {
                 Self::new(ProblemKind::NotCertified, error.to_string()).with_way_out(
-                    "open it with `swarm_enabled`, at `weir cluster --validators` or its like",
+                    "open it with `swarm_enabled`, and start all servers with `--validators`: \
+                     also the `owner` that its status names",
                 )
             }
             QuestionUnavailable::NotCertifiedYet => {
                 Self::new(ProblemKind::SolutionNotReady, error.to_string())
                     .with_retry_after(RETRY_AFTER_LIMIT)
-                    .with_way_out(
-                        "allow more with `wait_ms`; the session's status names any obstacle",
-                    )
+                    .with_way_out("allow more with `wait_ms`")
             }
             QuestionUnavailable::InSetUp => {
                 Self::new(ProblemKind::SolutionNotReady, error.to_string())

@@ -31,9 +31,14 @@ struct Told {
 /// One document tells of one solve, so its session does not stay.
 pub fn solve_once(mut prepared: PreparedSession) -> PreparedSession {
     if std::mem::take(&mut prepared.stream.live) {
-        prepared.stream.feeds.clear();
+        let follows_feeds = !std::mem::take(&mut prepared.stream.feeds).is_empty();
+        let option = match std::mem::take(&mut prepared.stream.swarm_enabled) {
+            true => "swarm_enabled",
+            false if follows_feeds => "feeds",
+            false => "live",
+        };
         prepared.warnings.push(Warning {
-            pointer: "/options/live".to_owned(),
+            pointer: format!("/options/{option}"),
             detail: "ignored: the answer is one document; `POST /api/v1/sessions` opens a session \
                      that stays"
                 .to_owned(),

@@ -96,6 +96,7 @@ impl Totals {
             | Event::Contradicted { .. }
             | Event::QuorumMissed { .. }
             | Event::ValidatorUnproven { .. }
+            | Event::ValidatorsMissing { .. }
             | Event::LedgerFailed { .. }
             | Event::PeerFound { .. }
             | Event::PeerLost { .. }
@@ -211,6 +212,7 @@ impl Reader {
             | Event::Contradicted { .. }
             | Event::QuorumMissed { .. }
             | Event::ValidatorUnproven { .. }
+            | Event::ValidatorsMissing { .. }
             | Event::LedgerFailed { .. } => tracing::warn!(%node, "{event}"),
             Event::SessionOpened { .. }
             | Event::SessionRestored { .. }

@@ -148,14 +148,16 @@ impl Relay {
         Some(relay)
     }
 
+    /// A node that is met reads the leases. So the others know this one at once, and take its links if the store fails.
     async fn meet_newcomers(&self) {
+        self.refresh_peers().await;
         loop {
-            self.clock().sleep(self.endpoint.lease / 3).await;
             let meet = async |peer| {
                 self.peers.meet(peer).await;
                 self.get_to_know(peer).await;
             };
             join_all(self.others().iter().filter_map(Peer::contact).map(meet)).await;
+            self.clock().sleep(self.endpoint.lease / 3).await;
         }
     }
 

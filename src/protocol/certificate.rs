@@ -86,7 +86,9 @@ pub enum Stance {
 pub enum CertificateFault {
     #[error("it names the list of validators {named}, and this list has the digest {found}")]
     OtherList { named: Digest, found: Digest },
-    #[error("{0:?} is not in the list, or has not signed this statement")]
+    #[error("{0:?} is not in the list")]
+    Stranger(String),
+    #[error("the signature of {0:?} is not of this statement: one of the two was altered")]
     NotSigned(String),
     #[error("{0:?} is among the signers twice")]
     Twice(String),
@@ -108,6 +110,9 @@ impl Certificate {
         for (at, Signed { validator, signature }) in self.signatures.iter().enumerate() {
             if self.signatures[..at].iter().any(|earlier| earlier.validator == *validator) {
                 return Err(CertificateFault::Twice(validator.clone()));
+            }
+            if validators.all().iter().all(|listed| listed.name != *validator) {
+                return Err(CertificateFault::Stranger(validator.clone()));
             }
             if !validators.has_signed(validator, &message, signature) {
                 return Err(CertificateFault::NotSigned(validator.clone()));

@@ -193,6 +193,10 @@ pub enum Event {
     LedgerFailed {
         fault: String,
     },
+    /// A session is to be certified, and this node has no list of validators.
+    ValidatorsMissing {
+        session: SessionId,
+    },
 }
 
 impl Event {
@@ -205,6 +209,7 @@ impl Event {
             | Self::CopyFetched { session, .. }
             | Self::CopyDiffers { session, .. }
             | Self::QuorumMissed { session, .. }
+            | Self::ValidatorsMissing { session }
             | Self::Contradicted { session, .. }
             | Self::ListenerLeft { session, .. }
             | Self::QuantumStarted { session, .. }
@@ -368,6 +373,9 @@ impl fmt::Display for Event {
             }
             Self::ValidatorUnproven { peer } => {
                 write!(f, "validator_unproven {peer}: it has another list of validators")
+            }
+            Self::ValidatorsMissing { session } => {
+                write!(f, "validators_missing {session}: nothing is certified without --validators")
             }
             Self::LedgerFailed { fault } => write!(f, "ledger_failed {fault}"),
             Self::PeerFound { peer } => write!(f, "peer_found {peer}"),

@@ -291,7 +291,10 @@ impl State {
             nonzeros: self.summary.nonzeros,
             method: self.summary.method,
         });
-        warnings.extend(self.lack_of_validators());
+        if let Some(warning) = self.lack_of_validators() {
+            self.record(Event::ValidatorsMissing { session: self.id });
+            warnings.push(warning);
+        }
         self.announce_opening(warnings);
         if let Some(checkpoint) = checkpoint {
             self.begin_certifying(&checkpoint);

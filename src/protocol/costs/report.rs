@@ -179,7 +179,10 @@ impl Receipt {
                 "the name of an agent",
                 format!("`{agent}`"),
             )
-            .with_way_out("join by `POST /api/v1/swarm/join`, and send the report again"),
+            .with_way_out(
+                "join by `POST /api/v1/swarm/join`, and send the report again; \
+                 where servers have `--agents`, ask the operator to add the agent to that file",
+            ),
             ReportRefusal::Impostor { is_signed } => {
                 let expected = "the agent's signature of this report to this session";
                 let found = if is_signed { "another one" } else { "nothing" };

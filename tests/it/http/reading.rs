@@ -270,6 +270,12 @@ fn a_solve_can_be_answered_by_one_document_however_it_ends() {
     assert_eq!((&bound["kind"], &solved["method"]), (&json!("proven"), &json!("gauss_seidel")));
     assert!(error <= absolute && absolute <= residual / 2.0 + 1e-14, "{error:e}, {solved}");
     assert_eq!(solved["warnings"][0]["pointer"], "/options/live");
+    for (option, value) in [("swarm_enabled", "true"), ("feeds", r#"["prices"]"#)] {
+        let asked = dominant.replace(r#""live": true"#, &format!(r#""{option}": {value}"#));
+        let warnings = solve(&server, &asked)["warnings"].take();
+        assert_eq!(warnings[0]["pointer"], format!("/options/{option}"));
+        assert_eq!(warnings[1], json!(null));
+    }
 
     // Positive diagonal, eigenvalues 3 and -1: only the iteration finds out.
     let indefinite = r#"{"matrix": [[1, 2], [2, 1]], "vector": [1, -1], "method": "cg"}"#;

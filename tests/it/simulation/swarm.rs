@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use weir::policy::invariants::Invariant;
 use weir::protocol::frame::FrameBody;
+use weir::runtime::event::Event;
 use weir::runtime::moment::Moment;
+use weir::runtime::recorder::Record;
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::Line;
 use weir::simulation::world;
@@ -106,6 +108,18 @@ fn a_session_goes_on_at_another_node_as_soon_as_the_lease_of_its_own_has_run_out
 #[test]
 fn a_session_goes_on_long_before_that_where_the_port_of_its_node_refuses() {
     check_failover("crash", (310..=510).step_by(10), Duration::from_millis(50));
+}
+
+/// Otherwise they would refuse each other's links if the store failed soon after a start.
+#[test]
+fn nodes_know_each_other_long_before_they_renew_their_leases() {
+    let outcome = run(&death("crash", 500), 1);
+    let soon = Moment::default().after(Duration::from_millis(20));
+    let found = outcome.trace.all().iter().filter(|line| {
+        matches!(line, Line::Event(Record { event: Event::PeerFound { .. }, .. }))
+            && line.at() < soon
+    });
+    assert_eq!(found.count(), 3 * 2, "{}", outcome.trace);
 }
 
 const WRONG_NODE: &str = "

@@ -49,6 +49,9 @@ def altered(value):
 
 assert len(Path(check_certificate.__file__).read_text().splitlines()) <= 80
 assert verdicts(originals()) == (0, None)
+assert verdicts([*originals()[:2], originals()[2]["x"]]) == (0, None), "x alone is a solution, too"
+told = subprocess.check_output([sys.executable, check_certificate.__file__, *(f"{name}.json" for name in NAMES)])
+assert told.startswith(b"certified") and b"relative_residual_bound" in told, told
 codes = []
 while len(codes) < 1000:
     documents = originals()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::BufRead;
 use std::process::Command;
 
 use rand::{RngExt, SeedableRng};
@@ -96,7 +97,19 @@ fn a_certificate_holds_without_the_nodes_and_two_checkers_notice_every_change() 
     ] {
         folder.write(name, format!("{array}{numbers}\n"));
     }
+    folder.write("request.json", SYSTEM);
+    folder.write("rows.json", "[[4, 1], [1, 3]]");
+    folder.write("wrong.json", "[[4, 1], [1]]");
+    let x = answer["certificate"]["x"].as_array().unwrap().iter();
+    let x: Vec<u8> = x.flat_map(|value| value.as_f64().unwrap().to_le_bytes()).collect();
+    fs::write(folder.0.path().join("x.bin"), x).unwrap();
+    folder.write("altered.json", answer.to_string().replace("käse", "wurst"));
     for (arguments, code, text) in [
+        ("answer.json --matrix request.json --vector request.json", 0, "vector      fits"),
+        ("answer.json --matrix rows.json --solution x.bin", 0, "matrix      fits"),
+        ("answer.json --vector x.bin", 1, "the vector is not that"),
+        ("answer.json --matrix wrong.json", 2, "/matrix/1"),
+        ("altered.json", 1, "was altered"),
         (
             "answer.json --matrix A --vector b --nonce käse --tolerance 1e-8",
             0,
@@ -331,6 +344,19 @@ fn a_session_is_not_idle_while_somebody_waits_for_its_certificate() {
 }
 
 #[test]
+fn a_system_without_a_solution_has_no_certificate_and_the_answer_says_why() {
+    let (redis, folder) = (Redis::start(), Folder::of(1));
+    let node = folder.start(&redis, 0, PATIENT);
+    let session = node.open(&SYSTEM.replace("[[4, 1], [1, 3]]", "[[1, 1], [1, 1]]"));
+    let obstacle = eventually("it is found out", || {
+        node.get(&session).json()["obstacle"].as_str().map(str::to_owned)
+    });
+    let problem = get(node.address, &format!("{session}/certificate?wait_ms=0")).json();
+    assert!(problem["detail"].as_str().unwrap().ends_with(&obstacle), "{problem}");
+    assert_eq!(problem["retry_after_s"], Value::Null);
+}
+
+#[test]
 fn a_parked_session_is_certified_again_when_it_is_back() {
     let (redis, folder) = (Redis::start(), Folder::of(1));
     let node = folder.start(&redis, 0, "--max-sessions 1 --rests-after 100ms");
@@ -384,12 +410,15 @@ fn a_client_waits_no_longer_than_it_said_however_many_lives_that_takes() {
 #[test]
 fn without_validators_a_session_is_live_and_says_that_nothing_is_certified() {
     let redis = Redis::start();
-    let node = Node::start(&redis, "");
+    let mut node = Node::start(&redis, "");
     let session = node.open(SYSTEM);
     let opened = node.get(&format!("{session}/stream")).frames().next().unwrap();
     assert_eq!(opened["warnings"][0]["pointer"], "/options/swarm_enabled");
     assert_eq!(node.add(&session, json!({})).json()["status"], "accepted");
     assert_eq!(challenge(&node, &session, json!({}))["type"], "/problems/not-certified");
+    let mut log = node.process.stderr().lines().map(Result::unwrap);
+    let warning = log.find(|line| line.contains("validators_missing")).unwrap();
+    assert!(warning.contains(&format!("node-{}", node.address.port())), "{warning}");
 }
 
 #[test]
@@ -424,5 +453,5 @@ fn a_server_does_not_start_with_a_list_or_a_key_that_is_none() {
     ] {
         serve(&format!("--validators validators.json --key {key}"), text);
     }
-    folder.expect("cluster --validators --port 0", 2, "lists other validators");
+    folder.expect("cluster --validators --port 0", 2, "lists 2 validators, which are not 4");
 }
