@@ -37,11 +37,19 @@ def message(statement):
     ])
 
 
+def members(pairs):
+    """Of two with one name, other readers might take the one that was not checked."""
+    return dict(pairs) if len(dict(pairs)) == len(pairs) else sys.exit("not certified: a member comes twice")
+
+
 def misfit(certificate, validators, solution=None):
     """What does not fit, or None."""
     try:
-        certificate = certificate.get("certificate", certificate)
+        if "statement" not in certificate and "x" not in certificate:
+            certificate = certificate["certificate"]
         statement, signatures = certificate["statement"], certificate["signatures"]
+        if len(statement) != 10 or set(certificate) - {"statement", "signatures", "x"}:
+            return "it has members that nobody has signed"
         keys = {it["name"]: unhex(it["public_key"]) for it in validators["validators"]}
         if len(set(keys.values())) != len(validators["validators"]):
             return "two validators have one name or one key"
@@ -65,7 +73,7 @@ def misfit(certificate, validators, solution=None):
 if __name__ == "__main__":
     if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
-    documents = [json.loads(Path(name).read_bytes()) for name in sys.argv[1:]]
+    documents = [json.loads(Path(name).read_bytes(), object_pairs_hook=members) for name in sys.argv[1:]]
     if found := misfit(*documents):
         sys.exit(f"not certified: {found}")
     print("certified:", json.dumps(documents[0].get("certificate", documents[0])["statement"], indent=2))

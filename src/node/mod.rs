@@ -567,12 +567,16 @@ impl Node {
         });
     }
 
-    /// A channel to a listener, if there is a place for one more.
+    /// A channel to a listener, if there is a place for one more. A listener has its place at its own node, so that its
+    /// stream can go on at any owner.
     fn channel(&self, socket: &ClientSocket) -> Result<(FrameSender, FrameReceiver), NodeError> {
+        let (sender, receiver) = frame_channel(socket);
+        if socket.is_at_another_node() {
+            return Ok((sender, receiver));
+        }
         let place = Arc::clone(&self.parts.streams).try_acquire_owned().map_err(|_| {
             NodeError::Refused(Overload::Streams { limit: self.parts.streams_max }.into())
         })?;
-        let (sender, receiver) = frame_channel(socket);
         Ok((sender, receiver.in_place(place)))
     }
 

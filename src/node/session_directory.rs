@@ -2,9 +2,9 @@
 //! room is needed, forgets those that ended long ago, and ends them all when the node shuts down.
 //!
 //! When memory is short, the directory first waits for what ended sessions still have out. Then it forgets ended
-//! sessions, oldest first, and moves idle ones to the store, largest first. If that is not enough, it ends the
-//! session that grew last, with the reason `memory_budget`. While it waits, the node may hold more than its limit
-//! by as much as it waits for.
+//! sessions, oldest first, and moves idle ones to the store, largest first. If that is not enough, it stops the
+//! session that grew last. One that is kept waits in the store for a node with room; any other ends with the reason
+//! `memory_budget`. While the directory waits, the node may hold more than its limit by as much as it waits for.
 
 mod openings;
 mod parked;
@@ -77,8 +77,8 @@ struct Entry {
     ended: Option<Moment>,
     /// Nothing of it is out at a worker any more.
     is_released: bool,
-    /// Told to end, because it grew too large.
-    is_stopping: bool,
+    /// It was told to stop, because it grew to so many bytes.
+    stopped_at_bytes: Option<u64>,
     /// No longer to be found; kept until its memory is free.
     is_deleted: bool,
     /// It could be parked.
@@ -90,7 +90,11 @@ struct Entry {
 impl Entry {
     /// It has ended or was told to, and gives its memory back as soon as nothing of it is out.
     fn is_returning(&self) -> bool {
-        (self.ended.is_some() || self.is_deleted || self.is_stopping) && !self.is_released
+        self.is_over() && !self.is_released
+    }
+
+    fn is_over(&self) -> bool {
+        self.ended.is_some() || self.is_deleted || self.stopped_at_bytes.is_some()
     }
 
     fn is_evictable(&self) -> bool {
@@ -98,9 +102,7 @@ impl Entry {
     }
 
     fn is_parkable(&self) -> bool {
-        self.is_idle
-            && self.parking.is_none()
-            && !(self.ended.is_some() || self.is_deleted || self.is_stopping)
+        self.is_idle && self.parking.is_none() && !self.is_over()
     }
 }
 
@@ -173,7 +175,7 @@ impl SessionDirectory {
         self.memory_bytes - evictable_bytes - idle_bytes - leaving_bytes
     }
 
-    /// Makes room for those that grew, lets them wait for what is about to come back, or ends who grew
+    /// Makes room for those that grew, lets them wait for what is about to come back, or stops who grew
     /// last; the others are judged again when its memory is free.
     fn settle_growth(&mut self) {
         while let Some(&session) = self.waiting.last() {
@@ -192,7 +194,7 @@ impl SessionDirectory {
                 Growth::EndSession => {
                     self.waiting.pop();
                     if let Some(entry) = self.sessions.get_mut(&session) {
-                        entry.is_stopping = true;
+                        entry.stopped_at_bytes = Some(entry.memory_bytes);
                         entry.handle.stop.do_send(StopSession(EndReason::MemoryBudget));
                     }
                 }

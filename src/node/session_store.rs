@@ -577,7 +577,11 @@ impl Handler<ListOrphans> for SessionStore {
 impl Handler<Release> for SessionStore {
     type Result = ();
 
-    fn handle(&mut self, release: Release, _: &mut Self::Context) {
+    fn handle(&mut self, release: Release, ctx: &mut Self::Context) {
+        // A session that has outgrown this node is handed on before all of it is written.
+        if self.waiting.contains_key(&release.0) {
+            self.commit(ctx);
+        }
         // Where that fails, others take it up when this node is gone.
         let _ = self.storage.release(release.0);
         self.owned.remove(&release.0);

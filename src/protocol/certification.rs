@@ -118,7 +118,7 @@ impl Said {
             Self::Silent => "has not answered",
             Self::Unreachable => "cannot be reached, or has another list of validators",
             Self::Invalid => "has given no valid vote",
-            Self::CopyDiffers => "holds another system",
+            Self::CopyDiffers => "has lost its copy, or holds another system",
             Self::Superseded => "has signed a later version, or another system for this one",
             Self::NoRoom => "has no room for the system",
             Self::LedgerFailed => "cannot write down what it signs",

@@ -104,6 +104,8 @@ pub struct SessionSeed {
     pub listener: Option<FrameSender>,
     pub restored: Option<Box<Restored>>,
     pub checkpoint: Option<Box<Checkpoint>>,
+    /// What this node leaves to its factors and preconditioners. It holds for this life only.
+    pub solver_bytes_max: u64,
 }
 
 // ---- a session and those who ask it -----------------------------------------------------------

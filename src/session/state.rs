@@ -168,16 +168,19 @@ impl State {
         let SessionSeed {
             session,
             tenant,
-            engine,
+            mut engine,
             stream,
             warnings,
             listener,
             restored,
             checkpoint,
+            solver_bytes_max,
         } = seed;
         let durability = durability.filter(|_| stream.live);
         let log = Log::new(durability, at_work, engine.options().clone());
         let log = if restored.is_some() { log.came_from_store() } else { log };
+        // After the log has the options: the next node may have more room.
+        engine.limit_memory(solver_bytes_max);
         let summary = Summary::of(&engine);
         let mut engine = *engine;
         let unwanted = Arc::<AtomicBool>::default();

@@ -41,6 +41,10 @@ impl ClientSocket {
         Self(Arc::new(SocketState { is_at_another_node: true, ..SocketState::default() }))
     }
 
+    pub fn is_at_another_node(&self) -> bool {
+        self.0.is_at_another_node
+    }
+
     /// To be called for every piece that the socket took.
     pub fn note_taken(&self) {
         self.0.taken.fetch_add(1, Ordering::Relaxed);
@@ -240,7 +244,7 @@ impl ListenerWatch {
     /// Whether the socket has taken all that there was for it, as far as this node can see.
     pub fn is_idle(&self) -> bool {
         let state = self.way.state();
-        self.socket.0.is_at_another_node || !state.is_busy && state.queue.is_empty()
+        self.socket.is_at_another_node() || !state.is_busy && state.queue.is_empty()
     }
 
     /// Whether it has left only because its way here has broken.

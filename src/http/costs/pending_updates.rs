@@ -23,7 +23,7 @@ use crate::policy::durability::Persistence;
 use crate::protocol::costs::{CostAnswer, CostUpdate, ReadUpdate, Receipt, Target, Unreadable};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
-use crate::session::messages::{CostVerdicts, CostsUnavailable};
+use crate::session::messages::{CostVerdicts, CostsUnavailable, OpenRefused};
 use crate::session::solve::{CostVerdict, SourcedDelta};
 
 /// No more updates are taken while this many have no answer,
@@ -216,6 +216,9 @@ impl PendingUpdates {
                 CostsUnavailable::TooManyPending { .. }
                     | CostsUnavailable::Unreachable(_)
                     | CostsUnavailable::Unsettled
+                    | CostsUnavailable::Parked
+                    | CostsUnavailable::StoreSilent
+                    | CostsUnavailable::Refused(OpenRefused::Overloaded(_))
             )
         {
             self.closed.get_or_insert_with(|| closed.into());

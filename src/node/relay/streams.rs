@@ -14,6 +14,7 @@ use crate::node::Node;
 use crate::node::relay::search::{Owner, Search};
 use crate::node::relay::{Failure, Relay};
 use crate::policy::access::Right;
+use crate::policy::admission::Overload;
 use crate::policy::durability::life_of;
 use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::EndReason;
@@ -22,7 +23,7 @@ use crate::runtime::mistake::Mistake;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::StorageFault;
 use crate::runtime::tasks::first_of;
-use crate::session::messages::{GetSessionStatus, SessionHandle, Subscribe};
+use crate::session::messages::{GetSessionStatus, OpenRefused, SessionHandle, Subscribe};
 use crate::session::watching::until_it_has_gone;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender};
 use crate::stream::outbound_queue::FrameBatch;
@@ -160,6 +161,12 @@ impl Node {
                         break EndReason::Lost;
                     }
                     Err(NodeError::Elsewhere { .. }) => break EndReason::Moved,
+                    // No session that ends would make room enough.
+                    Err(NodeError::Refused(OpenRefused::Overloaded(Overload::Memory {
+                        needed_bytes,
+                        limit_bytes,
+                        ..
+                    }))) if needed_bytes > limit_bytes => break EndReason::MemoryBudget,
                     Err(_) if relay.is_draining() => break EndReason::Draining,
                     Err(_) => relay.clock().sleep(relay.endpoint.lease / 10).await,
                 }

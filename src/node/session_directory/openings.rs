@@ -16,6 +16,7 @@ use crate::runtime::event::Event;
 use crate::runtime::mistake::Mistake;
 use crate::session::messages::{OpenRefused, SessionSeed};
 use crate::session::timer::run_later;
+use crate::solver::options::MethodName;
 
 /// Sessions that may wait for room. Each is in memory already.
 const WAITING_MAX: usize = 16;
@@ -78,12 +79,13 @@ impl SessionDirectory {
     }
 
     fn open(&mut self, open: OpenSession) -> SessionId {
-        let OpenSession { tenant, mut engine, stream, warnings, listener, restored, checkpoint } =
-            open;
+        let OpenSession { tenant, engine, stream, warnings, listener, restored, checkpoint } = open;
         let memory_bytes = engine.memory_bytes();
         let kept_bytes = SESSION_VECTORS * 8 * engine.system().order() as u64;
-        let taken_bytes = self.lasting_bytes().saturating_add(memory_bytes + kept_bytes);
-        engine.limit_memory(self.capacity.memory_bytes_max.saturating_sub(taken_bytes));
+        // `hybrid` makes do with what is free. A named method cannot, but a kept session can wait for room.
+        let can_wait = checkpoint.is_some() && engine.options().method != MethodName::Hybrid;
+        let bytes_of_others = if can_wait { 0 } else { self.lasting_bytes() };
+        let taken_bytes = bytes_of_others.saturating_add(memory_bytes + kept_bytes);
         let session = match &restored {
             Some(restored) => restored.session,
             None => SessionId::from_random_bits(self.session_ids.random()),
@@ -97,6 +99,7 @@ impl SessionDirectory {
             listener,
             restored,
             checkpoint,
+            solver_bytes_max: self.capacity.memory_bytes_max.saturating_sub(taken_bytes),
         };
         let handle = Arc::new((self.start_session)(seed));
         self.openings += 1;
@@ -106,7 +109,7 @@ impl SessionDirectory {
             memory_bytes,
             ended: None,
             is_released: false,
-            is_stopping: false,
+            stopped_at_bytes: None,
             is_deleted: false,
             is_idle: false,
             parking: None,

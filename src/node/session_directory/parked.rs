@@ -11,6 +11,7 @@ use crate::node::messages::{
     NoRoom, NotFetched, SessionReplaced,
 };
 use crate::node::session_directory::SessionDirectory;
+use crate::policy::admission::Overload;
 use crate::protocol::status::SessionStatus;
 use crate::runtime::event::{Event, SessionRemoved};
 use crate::runtime::moment::Moment;
@@ -24,7 +25,7 @@ pub struct Parked {
     expires: Option<Moment>,
     /// Somebody fetches it, and these wait for it.
     fetching: Option<Travellers>,
-    /// What came of the last try to fetch it.
+    /// Why it has left, or what came of the last try to fetch it.
     no_room: Option<NoRoom>,
 }
 
@@ -65,16 +66,22 @@ impl SessionDirectory {
     pub(super) fn note_parked(&mut self, session: SessionId, parked: ParkedSession) {
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         let travellers = entry.parking.take().unwrap_or_default();
+        let stopped_at_bytes = entry.stopped_at_bytes;
         let memory_bytes = (parked.status.memory_usage_mb * 1e6) as u64;
         self.environment.recorder.record(Event::SessionParked { session, memory_bytes });
         self.forget(session);
         let ParkedSession { status, expires_after } = parked;
         let expires = self.environment.clock.now().after(expires_after);
+        // It is not read again before a node has room for what it had grown to.
+        let no_room = stopped_at_bytes.map(|needed_bytes| {
+            let limit_bytes = self.capacity.memory_bytes_max;
+            let free_bytes = limit_bytes.saturating_sub(self.memory_bytes);
+            let overload = Overload::Memory { needed_bytes, free_bytes, limit_bytes };
+            NoRoom { tenant: status.tenant.clone(), needed_bytes, overload }
+        });
         let status = Some(Box::new(status));
-        self.parked.insert(
-            session,
-            Parked { status, expires: Some(expires), fetching: None, no_room: None },
-        );
+        self.parked
+            .insert(session, Parked { status, expires: Some(expires), fetching: None, no_room });
         travellers.tell(&Ok(()));
     }
 

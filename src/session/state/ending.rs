@@ -80,6 +80,7 @@ impl State {
     pub(super) fn leave_for_store(&mut self) {
         self.effects.insert(0, Effect::HasLeft);
         self.stay();
+        self.keep_what_was_missed();
         let last = self.told.sequence.next();
         self.log.keep_closing(last, self.now, &mut self.effects);
         // Nothing of what was out is written anywhere: it can be sent again.
@@ -231,7 +232,11 @@ impl State {
 
     pub(super) fn stop(&mut self, reason: EndReason, stopper: oneshot::Sender<()>) {
         self.stoppers.push(stopper);
-        self.end_soon(reason);
+        // What is kept is not given up because this node is full: another one may have room, or this one later.
+        match reason == EndReason::MemoryBudget && self.is_running() && self.log.is_in_store() {
+            true => self.leave_for_store(),
+            false => self.end_soon(reason),
+        }
         self.release_stoppers();
     }
 }

@@ -21,6 +21,9 @@ use crate::solver::live::{Change, CostDelta, SetUpJob};
 use crate::solver::options::SolveOptions;
 use crate::solver::system::{LinearSystem, Rows};
 
+/// What the node of these sessions leaves to their solvers.
+const SOLVER_BYTES_MAX: u64 = 1 << 30;
+
 /// A live session with a store, without a runtime. Its quanta are run one after the other, its set-ups are held back.
 struct Session {
     state: State,
@@ -63,6 +66,7 @@ impl Session {
             listener,
             restored,
             checkpoint,
+            solver_bytes_max: SOLVER_BYTES_MAX,
         };
         let circumstances = Circumstances {
             validators: None,
@@ -341,4 +345,13 @@ fn sessions_that_are_given_the_same_log_hold_the_same_system_to_the_bit() {
         }
         assert!(one.version() > 40, "seed {seed}: {} of the changes count", one.version());
     }
+}
+
+#[test]
+fn the_memory_that_one_node_had_left_does_not_bind_the_next() {
+    let kept = Session::of(gallery::poisson_2d(3, 0).unwrap(), false).kept.unwrap();
+    let Ready { prepared, .. } = restoring::restore(id(), &kept, Timestamp::default()).unwrap();
+    let asked = SolveOptions::default().memory_bytes_max;
+    assert!(asked > SOLVER_BYTES_MAX);
+    assert_eq!(prepared.engine.options().memory_bytes_max, asked);
 }

@@ -5,6 +5,7 @@ pub mod certificates;
 mod clients;
 mod faults;
 mod feeds;
+mod growth;
 mod memory;
 mod moving;
 mod node;

@@ -71,3 +71,20 @@ for signers, holds in [((2, 0, 1), True), ((0, 1), False), ((0, 1, 1), False), (
     documents[0]["signatures"] = [documents[0]["signatures"][at] for at in signers]
     code, misfit = verdicts(documents)
     assert (code, misfit is None) == (0 if holds else 1, holds), signers
+
+# Whoever reads these files could take what nobody has signed for certified.
+genuine = originals()[0]
+statement, false_x = genuine["statement"], [666.0, 666.0]
+for text in [
+    json.dumps({"statement": {**statement, "nonce": "forged"}, "signatures": [], "certificate": genuine}),
+    json.dumps({"x": false_x, "certificate": genuine}),
+    json.dumps({**genuine, "statement": {**statement, "exact": True}}),
+    json.dumps({**genuine, "solution": false_x}),
+    f'{{"x": {false_x}, {json.dumps(genuine)[1:]}',
+]:
+    Path("forged.json").write_text(text)
+    for command in [
+        [sys.argv[1], "verify-certificate", "forged.json", "--validators", "validators.json"],
+        [sys.executable, check_certificate.__file__, "forged.json", "validators.json"],
+    ]:
+        assert subprocess.run(command, capture_output=True).returncode, (command, text)

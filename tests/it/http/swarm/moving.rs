@@ -161,6 +161,18 @@ fn a_session_without_room_is_opened_by_the_node_that_has_most() {
 }
 
 #[test]
+fn a_stream_goes_on_at_an_owner_whose_own_clients_have_all_its_streams() {
+    let redis = Redis::start();
+    let (mut owner, relay) = (Node::start(&redis, PATIENT), with_room(&redis, PATIENT, 0));
+    let heir = Node::start(&redis, &format!("{QUICK} --max-streams 1"));
+    let _only_place = listen(&heir, &heir.open(IDENTITY));
+    let session = owner.open(IDENTITY);
+    let frames = listen(&relay, &session);
+    owner.drain();
+    hear_restoration(frames, add(&heir, &session, 1));
+}
+
+#[test]
 fn a_full_node_hands_an_orphan_on() {
     let redis = Redis::start();
     // With its long lease the roomy node takes nothing over by itself.
