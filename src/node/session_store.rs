@@ -578,10 +578,7 @@ impl Handler<Release> for SessionStore {
     type Result = ();
 
     fn handle(&mut self, release: Release, ctx: &mut Self::Context) {
-        // A session that has outgrown this node is handed on before all of it is written.
-        if self.waiting.contains_key(&release.0) {
-            self.commit(ctx);
-        }
+        self.end_life(release.0, ctx);
         // Where that fails, others take it up when this node is gone.
         let _ = self.storage.release(release.0);
         self.owned.remove(&release.0);
@@ -595,10 +592,7 @@ impl Handler<TakeUp> for SessionStore {
         if self.forgotten.contains(&take_up.0) {
             return Ok(TakenUp::Missing);
         }
-        // A session whose solve was lost is wanted before all of it is written.
-        if self.waiting.contains_key(&take_up.0) {
-            self.commit(ctx);
-        }
+        self.end_life(take_up.0, ctx);
         let taken_up = match self.storage.take_up(take_up.0, false)? {
             TakenUp::NotYet if self.stands(Tenure::may_take_over, ctx) => {
                 self.storage.take_up(take_up.0, true)?
@@ -614,6 +608,18 @@ impl Handler<TakeUp> for SessionStore {
 }
 
 impl SessionStore {
+    /// Writes what is left of a session that has ended here and is about to go on. What cannot be written now, while this
+    /// node has to be silent, must not get into the next life. Its senders learn that their outcome is unknown.
+    fn end_life(&mut self, session: SessionId, ctx: &mut Context<Self>) {
+        if self.waiting.contains_key(&session) {
+            self.commit(ctx);
+        }
+        if let Some((ticket, reply_to)) = self.waiting.remove(&session) {
+            self.pending.retain(|write| write.session() != session);
+            reply_to.do_send(KeepDone { ticket, kept: Err(StorageFault::Replaced) });
+        }
+    }
+
     /// Whether this node may do something as far as its lease goes. It is renewed for that: the storage may have lost the
     /// leases of others a moment ago, and with them this one.
     fn stands(&mut self, may: fn(&Tenure, Duration) -> bool, ctx: &mut Context<Self>) -> bool {

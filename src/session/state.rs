@@ -85,6 +85,8 @@ pub struct State {
     stuck: Option<String>,
     /// Since it was opened or has come back from the store.
     has_solved: bool,
+    /// The node has no memory for it. It leaves for the store when its solve is back.
+    must_leave: bool,
     runs: RunLength,
     set_up: PendingSetUp,
     log: Log,
@@ -231,6 +233,7 @@ impl State {
             progress: Progress::default(),
             stuck: None,
             has_solved: false,
+            must_leave: false,
             runs: RunLength::default(),
             set_up: PendingSetUp::None,
             log,
@@ -343,6 +346,9 @@ impl State {
         self.serve_newcomers();
         self.check_if_due(took);
         match (outcome, ends) {
+            (None | Some(Outcome::Converged { .. }), None) if self.must_leave => {
+                self.leave_for_store()
+            }
             (Some(Outcome::Converged { .. }), None) if self.stream.live => {
                 self.announce_solved();
                 self.go_on();

@@ -217,7 +217,7 @@ impl FrameCount {
         }
         // So do the ends that the listener's own node makes.
         if let FrameBody::End(end) = &frame.body
-            && matches!(end.reason, EndReason::Draining | EndReason::Lost)
+            && matches!(end.reason, EndReason::Draining | EndReason::Lost | EndReason::MemoryBudget)
             && number == self.last
         {
             return None;

@@ -119,15 +119,19 @@ impl Node {
     async fn find_adopter(&self, session: SessionId, no_room: &NoRoom) -> Option<NodeAddress> {
         // Full nodes do not pass a session round.
         let relay = self.parts.relay.as_ref().filter(|_| self.hops <= 1)?;
-        let peer =
-            *self.peers_with_room(relay, no_room.overload, no_room.needed_bytes).await.first()?;
+        let peers = self.peers_with_room(relay, no_room.overload, no_room.needed_bytes).await;
+        let roomiest = peers.first()?.address;
         relay.store.address.send(Release(session)).await.ok()?;
-        // If that fails, whoever is asked for the session next takes it up.
-        relay
-            .clock()
-            .within(relay.endpoint.lease, self.ask_peer(relay, peer, Task::Adopt(session)))
-            .await;
-        Some(peer.address)
+        for peer in peers {
+            let asked = self.ask_peer(relay, peer, Task::Adopt(session));
+            // One that cannot reach the store has room all the same.
+            match relay.clock().within(relay.endpoint.lease, asked).await {
+                Some(Err(Failure::There(_, NodeError::Store(_)) | Failure::NotSent(..))) => {}
+                _ => return Some(peer.address),
+            }
+        }
+        // Whoever is asked for the session next takes it up.
+        Some(roomiest)
     }
 
     /// The nodes that have room for a session. The first has most of what this node lacks.

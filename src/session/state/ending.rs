@@ -76,11 +76,15 @@ impl State {
         }
     }
 
-    /// Ends here at once, to go on from what the store has.
+    /// Ends here at once, to go on from the store. A solve that is here is written as a whole: the store may have lost
+    /// something without anybody knowing yet.
     pub(super) fn leave_for_store(&mut self) {
         self.effects.insert(0, Effect::HasLeft);
         self.stay();
-        self.keep_what_was_missed();
+        if let Life::Home(solve) = &mut self.life {
+            let checkpoint = solve.checkpoint();
+            self.keep_session(checkpoint);
+        }
         let last = self.told.sequence.next();
         self.log.keep_closing(last, self.now, &mut self.effects);
         // Nothing of what was out is written anywhere: it can be sent again.
@@ -234,6 +238,7 @@ impl State {
         self.stoppers.push(stopper);
         // What is kept is not given up because this node is full: another one may have room, or this one later.
         match reason == EndReason::MemoryBudget && self.is_running() && self.log.is_in_store() {
+            true if matches!(self.life, Life::Away(AwayFor::Iterations)) => self.must_leave = true,
             true => self.leave_for_store(),
             false => self.end_soon(reason),
         }

@@ -46,6 +46,19 @@ fn whichever_node_is_asked_what_must_hold_does() {
 }
 
 #[test]
+fn sessions_that_outgrow_their_nodes_go_on_under_faults_without_going_back_and_forth() {
+    let mut parked = 0;
+    for seed in (1..=30).chain([196, 389]) {
+        let outcome = run(include_str!("../../../scenarios/crowded_nodes.yaml"), seed);
+        assert_eq!(outcome.findings.violations, [], "seed {seed}");
+        let left = outcome.trace.matches("session_parked").count();
+        assert!(left < 10, "seed {seed}: {left}");
+        parked += left;
+    }
+    assert!(parked >= 20, "{parked}");
+}
+
+#[test]
 fn the_seed_decides_how_many_nodes_there_are() {
     let scenario = Scenario::from_yaml(SWARM_DAY).unwrap();
     let counts: BTreeSet<u16> = (1..=48).map(|seed| scenario.drawn(seed).nodes).collect();

@@ -1,0 +1,28 @@
+# Four sessions are opened at one node, which lets them in and has no memory for what they grow to. They go on at the
+# others, whatever befalls the swarm meanwhile. To be run over many seeds.
+name: sessions outgrow their nodes
+time_limit: 60 s
+nodes: 4
+node:
+  workers: 1
+  memory_limit: 70000
+  picoseconds_per_nonzero: 100000
+  store: { durability: sync, latency: 500us, lease: 300 ms }
+sessions:
+  - name: first
+    system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
+    costs: { starts_at: 1 ms, every: 40 ms, updates: 16, costs: 2, entries: 1, unnamed_every: 2 }
+    client: { returns_after: 10 ms, listens_at: 1, sends_to: 2 }
+  - name: second
+    system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
+    costs: { starts_at: 3 ms, every: 50 ms, updates: 16, costs: 3, entries: 1 }
+    client: { opens_at: 1 ms, returns_after: 20 ms, balanced: true }
+  - name: third
+    system: { kind: resistor_grid, side: 5 }
+    costs: { starts_at: 5 ms, every: 60 ms, updates: 12, costs: 1, entries: 1, burst: 3 }
+    client: { opens_at: 2 ms, returns_after: 5 ms }
+  - name: fourth
+    system: { kind: convection_diffusion, side: 5, peclet: 10.0 }
+    costs: { starts_at: 7 ms, every: 70 ms, updates: 12, costs: 1, entries: 1, unnamed_every: 3 }
+    client: { opens_at: 3 ms, returns_after: 5 ms, sends_to: 3 }
+drawn_faults: { at_most: 6, within: 1 s, lasts: 600 ms }
