@@ -95,7 +95,7 @@ const hear = {
   method_changed({ to }) { opened.method = to; },
   error({ problem }) { tell('Not solved.', sentence(problem.detail), true); },
   end({ reason, detail }) {
-    if (reason === 'draining') return;
+    if (['draining', 'parked'].includes(reason)) return;
     const canBegin = Boolean(own?.again || own?.example);
     // It was out of sight for too long, or no server has it any more.
     if (canBegin && ['listener_gone', 'lost', 'unknown'].includes(reason)) return attempt(beginAgain);

@@ -83,9 +83,10 @@ class Session {
     this.delay = Math.min(this.delay, performance.now() - Date.parse(message.timestamp));
     this.note(message);
     this.on.frame(message);
-    // A server that stops comes back, and so does this page.
-    this.hasEnded = message.type === 'end' && message.reason !== 'draining';
+    // A server that stops comes back, as does a session that is parked, and so does this page.
+    this.hasEnded = message.type === 'end' && !['draining', 'parked'].includes(message.reason);
     if (this.hasEnded) this.close();
+    else if (message.reason === 'parked') this.lose({ isOpen: true });
   }
 
   /** Takes what a frame says of x and of how far it is. */

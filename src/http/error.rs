@@ -88,6 +88,10 @@ impl From<NodeError> for HttpProblem {
                 Problem::new(ProblemKind::TooManyStreams, detail)
                     .with_retry_after(RETRY_AFTER_LIMIT)
             }
+            NodeError::Refused(OpenRefused::Overloaded(overload)) if overload.is_lasting() => {
+                Problem::new(ProblemKind::ServerMemory, detail)
+                    .with_way_out("start the server with a larger `--max-memory`")
+            }
             NodeError::Refused(OpenRefused::Overloaded(Overload::Memory { .. })) => {
                 Problem::new(ProblemKind::ServerMemory, detail).with_retry_after(RETRY_AFTER_LIMIT)
             }

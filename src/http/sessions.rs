@@ -83,9 +83,13 @@ pub async fn listen(
     match follow(request, session, format, access).await {
         Err(problem)
             if is_browser_back
+                && problem.0.retry_after.is_some()
                 && matches!(
                     problem.0.kind,
-                    ProblemKind::Draining | ProblemKind::OwnerUnreachable
+                    ProblemKind::Draining
+                        | ProblemKind::OwnerUnreachable
+                        | ProblemKind::ServerMemory
+                        | ProblemKind::TooManySessions
                 ) =>
         {
             Ok(empty_event_stream())

@@ -56,6 +56,13 @@ pub enum Overload {
     Memory { needed_bytes: u64, free_bytes: u64, limit_bytes: u64 },
 }
 
+impl Overload {
+    /// Whether the newcomer would not fit into the empty node either.
+    pub fn is_lasting(self) -> bool {
+        matches!(self, Self::Memory { needed_bytes, limit_bytes, .. } if needed_bytes > limit_bytes)
+    }
+}
+
 /// What a node could give to newcomers, with all that would give way to them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Room {

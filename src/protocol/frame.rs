@@ -450,6 +450,8 @@ pub enum EndReason {
     Singular,
     PrecisionLimit,
     UnsuitedPreconditioner,
+    /// No node has the memory for it. A session that is kept stays in the store; this frame then has the number of the
+    /// one before it.
     MemoryBudget,
     /// Numbers in memory are not those that were accepted.
     Corrupted,

@@ -251,7 +251,9 @@ impl ConsensusCoordinator {
         if outcome.is_superseded() {
             // Not at once: the next life may be superseded, too.
             self.later(PAUSE, ctx, |coordinator, _| {
-                coordinator.tell(FromCoordinator::WantsNewLife)
+                if coordinator.decided.as_ref().is_some_and(|(_, latest)| !latest.certified) {
+                    coordinator.tell(FromCoordinator::WantsNewLife);
+                }
             });
         }
         self.decide(number, outcome.clone(), ctx);

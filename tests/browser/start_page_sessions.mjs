@@ -19,6 +19,13 @@ await withPage(async page => {
   const sessions = async () => (await (await fetch(`${url}api/v1/status`)).json()).sessions.length;
 
   await page.waitForFunction(() => hand.session);
+  // A session that is parked has not ended: the page follows it again, and changes go on.
+  await isDrawn();
+  await page.evaluate(() => {
+    window.former = session.socket;
+    session.hear({ type: 'end', reason: 'parked', sequence: session.next - 1, timestamp: new Date().toISOString() });
+  });
+  await page.waitForFunction(() => session.socket !== former && session.socket.readyState === WebSocket.OPEN && !session.asked.size);
   const raised = await raise();
   await page.reload();
   await page.waitForFunction(() => hand.session);

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import scipy.sparse
 import weir
 from stepping import Stepping, asked, frames, wait_until
 from test_connecting import proxied
@@ -256,3 +257,16 @@ def test_another_server_is_asked_when_one_does_not_reach_the_owner(join: Callabl
             apart._others, apart._learned = [owner.url], float("inf")
             assert apart.attach(system.session_id).x == pytest.approx([1, 2])
             assert apart.url == owner.url
+
+
+def test_two_systems_take_turns_on_a_server_that_has_memory_for_one(tmp_path: Path) -> None:
+    line = scipy.sparse.diags([-1.0, 2.0, -1.0], [-1, 0, 1], shape=(40, 40))
+    A, b = scipy.sparse.kronsum(line, line, format="csc"), np.ones(1600)
+    with Shared(tmp_path, "--max-memory", "2500KiB", "--rests-after", "100ms") as shared:
+        with weir.live(A, b, method="direct") as first, weir.live(A, b, method="direct") as second:
+            for _ in range(2):
+                b[7] += 1
+                for system in (first, second):
+                    system.add(7, 1)
+                    assert np.linalg.norm(b - A @ system.x) <= 1e-8 * np.linalg.norm(b)
+            assert asked(shared.url, "health")["node"]["store"]["restored_sessions"] > 0

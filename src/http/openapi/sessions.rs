@@ -47,7 +47,8 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
             .answers(200, "The session", [("application/json", status, None)]),
         read("/api/v1/sessions/{id}/residuals", "getResiduals")
             .says("How the residual went", "Over the last 1,000 states, and its trend.")
-            .answers(200, "The course of the residual", [("application/json", residuals, None)]),
+            .answers(200, "The course of the residual", [("application/json", residuals, None)])
+            .problems(&[TooManySessions, ServerMemory]),
         read("/api/v1/sessions/{id}/picture", "getPicture")
             .says(
                 "How to draw `x`",

@@ -14,7 +14,6 @@ use crate::node::Node;
 use crate::node::relay::search::{Owner, Search};
 use crate::node::relay::{Failure, Relay};
 use crate::policy::access::Right;
-use crate::policy::admission::Overload;
 use crate::policy::durability::life_of;
 use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::EndReason;
@@ -161,12 +160,9 @@ impl Node {
                         break EndReason::Lost;
                     }
                     Err(NodeError::Elsewhere { .. }) => break EndReason::Moved,
-                    // No session that ends would make room enough.
-                    Err(NodeError::Refused(OpenRefused::Overloaded(Overload::Memory {
-                        needed_bytes,
-                        limit_bytes,
-                        ..
-                    }))) if needed_bytes > limit_bytes => break EndReason::MemoryBudget,
+                    Err(NodeError::Refused(OpenRefused::Overloaded(it))) if it.is_lasting() => {
+                        break EndReason::MemoryBudget;
+                    }
                     Err(_) if relay.is_draining() => break EndReason::Draining,
                     Err(_) => relay.clock().sleep(relay.endpoint.lease / 10).await,
                 }

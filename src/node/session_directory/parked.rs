@@ -10,7 +10,7 @@ use crate::node::messages::{
     Arrival, Deletion, FetchAbandoned, FetchDuty, FetchFailed, Found, GetParkedStatus, LeaveParked,
     NoRoom, NotFetched, SessionReplaced,
 };
-use crate::node::session_directory::SessionDirectory;
+use crate::node::session_directory::{Entry, SessionDirectory};
 use crate::policy::admission::Overload;
 use crate::protocol::status::SessionStatus;
 use crate::runtime::event::{Event, SessionRemoved};
@@ -66,10 +66,14 @@ impl SessionDirectory {
     pub(super) fn note_parked(&mut self, session: SessionId, parked: ParkedSession) {
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         let travellers = entry.parking.take().unwrap_or_default();
-        let stopped_at_bytes = entry.stopped_at_bytes;
+        let Entry { stopped_at_bytes, is_deleted, .. } = *entry;
         let memory_bytes = (parked.status.memory_usage_mb * 1e6) as u64;
         self.environment.recorder.record(Event::SessionParked { session, memory_bytes });
         self.forget(session);
+        if is_deleted {
+            // It had left by itself when it was told.
+            return self.forget_kept.iter().for_each(|store| store.do_send(ForgetKept(session)));
+        }
         let ParkedSession { status, expires_after } = parked;
         let expires = self.environment.clock.now().after(expires_after);
         // It is not read again before a node has room for what it had grown to.

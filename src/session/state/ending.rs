@@ -2,7 +2,7 @@
 //!
 //! A limit that is reached during a step waits for that step, so that its `x` is not lost. Only a long set-up is
 //! left behind. It is told that nobody wants it, which a factorisation notices within milliseconds. Its memory
-//! counts for the session until it is back.
+//! counts for the session until it is back, unless the session goes on from the store.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

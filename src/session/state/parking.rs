@@ -147,7 +147,9 @@ impl State {
         let left = self.duration_limit().0.saturating_sub(self.uptime());
         let idle_left = self.parking.idle_max.saturating_sub(self.idle_for());
         let status = SessionStatus { sequence: self.told.sequence.next(), ..self.status() };
-        ParkedSession { status, expires_after: left.min(idle_left) }
+        // One that has had to leave is not idle, though it may wait for long.
+        let expires_after = if self.parking.is_closing() { left.min(idle_left) } else { left };
+        ParkedSession { status, expires_after }
     }
 
     /// The directory has it leave.

@@ -159,7 +159,8 @@ def error_of_problem(problem: dict[str, Any], detail: str) -> WeirError:
         ({"quota_exceeded"}, QuotaExceeded),
     ]
     kind = next((kind for reasons, kind in kinds if reason in reasons), ServerError)
-    if kind is ServerError and problem.get("status") in (429, 503) and reason != "server_memory":
+    never_fits = reason == "server_memory" and "retry_after_s" not in problem
+    if kind is ServerError and problem.get("status") in (429, 503) and not never_fits:
         kind = Busy
     if kind is KeyRefused and "title" in problem:
         detail = f"{problem['title']}: {detail}"

@@ -72,6 +72,7 @@ fn a_session_that_fits_nowhere_says_so_and_waits_for_a_larger_node() {
     assert_eq!(frames.last().unwrap()["reason"], "memory_budget");
     let problem = get(tiny.address, &format!("{}/solution", session.0)).json();
     assert!(problem["detail"].as_str().unwrap().contains("of 409600 bytes"), "{problem}");
+    assert!(problem["retry_after_s"].is_null() && problem["way_out"].is_string(), "{problem}");
 
     // The refusal of one line ends no stream of lines.
     let line = |path: &str| {
@@ -109,6 +110,10 @@ fn on_a_single_server_it_comes_back_when_another_session_has_gone() {
             .into_iter()
             .find(|(it, _)| node.add(it, named(1)).json()["type"] == "/problems/server-memory")
     });
+    // A browser would not come again after a refusal.
+    let last_event = format!("{}:1", waiting.rsplit('/').next().unwrap());
+    let headers = [("accept", "text/event-stream"), ("last-event-id", &last_event)];
+    assert_eq!(request(node.address, &format!("GET {waiting}/stream"), &headers, b"").status, 200);
     assert_eq!(request(node.address, &format!("DELETE {staying}"), &[], b"").status, 204);
     assert_eq!(node.served(|| node.add(waiting, named(1))).status, 200);
     check_solution(&node, &(waiting.clone(), x));
