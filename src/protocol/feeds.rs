@@ -52,12 +52,15 @@ pub fn read_feeds(
     if !is_in_address {
         cursors.clear();
     }
-    let mut add = |reader: &mut JsonReader<'_>| {
-        match read_feed(reader)?.filter(|feed| cursors.iter().all(|it| it.feed != *feed)) {
+    let followed = cursors.len();
+    // A name that comes twice is followed once. It counts twice towards the limit, as in the schema.
+    let mut add = |reader: &mut JsonReader<'_>, before: usize| {
+        match read_feed(reader)? {
             None => {}
-            Some(_) if cursors.len() == FOLLOWED_MAX => {
+            Some(_) if before >= FOLLOWED_MAX => {
                 reader.fault(format!("at most {FOLLOWED_MAX} feeds"), "one more")
             }
+            Some(feed) if cursors.iter().any(|it| it.feed == feed) => {}
             Some(feed) => {
                 cursors.push(FeedCursor { feed, position: FeedPosition(0), refused: 0, gaps: 0 })
             }
@@ -65,8 +68,8 @@ pub fn read_feeds(
         Ok(())
     };
     match is_in_address {
-        true => add(reader),
-        false => reader.array("an array of names of feeds", |reader, _| add(reader)).map(drop),
+        true => add(reader, followed),
+        false => reader.array("an array of names of feeds", add).map(drop),
     }
 }
 

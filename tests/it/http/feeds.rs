@@ -149,6 +149,7 @@ fn what_a_feed_cannot_take_is_refused_by_member() {
         (COSTS, with("propagation_depth", json!(0)), "/propagation_depth"),
         (COSTS, with("delta_costs", many), ""),
         ("/api/v1/sessions", following(json!([""])), "/options/feeds/0"),
+        ("/api/v1/sessions", following(["same"; 9].into()), "/options/feeds/8"),
         (
             "/api/v1/sessions",
             following((0..9).map(|it| it.to_string()).collect()),
