@@ -110,6 +110,7 @@ fn warm(
         let system = after.to_system();
         let analysis = Analysis::of(&system);
         let options = SolveOptions {
+            update_tolerance: 0.0,
             method: MethodName::Bicgstab,
             preconditioner: Some(preconditioner),
             tolerance,

@@ -13,11 +13,12 @@ sessions:
     costs: { starts_at: 1 ms, every: 2 ms, updates: 25, costs: 2, entries: 1, drawn: true }
     client: { returns_after: 5 ms }
   - name: dominant
-    system: { kind: diagonally_dominant, unknowns: 120, nonzeros: 600 }
+    system: { kind: diagonally_dominant, unknowns: 210, nonzeros: 840 }
     costs: { starts_at: 3 ms, every: 5 ms, updates: 12, costs: 20, drawn: true }
     client: { opens_at: 2 ms, returns_after: 20 ms }
   - name: wind
     system: { kind: convection_diffusion, side: 10, peclet: 10.0 }
+    update_tolerance: 0
     costs: { starts_at: 5 ms, every: 1 ms, updates: 30, costs: 1, drawn: true }
     client: { returns_after: 1 ms }
   - name: once

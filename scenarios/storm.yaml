@@ -10,6 +10,7 @@ sessions:
     system: { kind: poisson_2d, side: 100 }
     method: cg
     preconditioner: none
+    update_tolerance: 0
     costs:
       starts_at: 20 ms
       every: 10us

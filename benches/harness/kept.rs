@@ -7,15 +7,12 @@ use rand_chacha::rand_core::{Rng, SeedableRng};
 use weir::policy::planning::Governor;
 use weir::runtime::clock::Clock;
 use weir::solver::accuracy::BoundKind;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
 use weir::solver::gallery;
 use weir::solver::live::{Change, CostDelta, LiveEnd, LiveEngine};
-use weir::solver::options::SolveOptions;
-use weir::solver::outcome::Step;
 use weir::solver::proof::{SearchLimits, find};
 use weir::solver::system::LinearSystem;
 
+use super::session::solved;
 use super::timed;
 
 /// Changes of one entry each, every one settled before the next.
@@ -79,11 +76,7 @@ fn places(system: &LinearSystem) -> Vec<Place> {
 
 /// A live session that has everything proven.
 fn certified(name: &str, system: LinearSystem) -> LiveEngine {
-    let analysis = Analysis::of(&system);
-    let mut engine =
-        Engine::new(system, analysis, None, SolveOptions::default()).expect("solvable");
-    while !matches!(engine.step(), Step::Finished(_)) {}
-    let mut live = LiveEngine::of(engine).expect("admitted");
+    let mut live = solved(system);
     while let Some(job) = live.detach_certificate() {
         if let LiveEnd::Prepared(preparation) = live.take_over(job.run()).end {
             println!("{name}: {}", preparation.description);

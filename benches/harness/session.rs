@@ -12,10 +12,11 @@ use weir::solver::options::SolveOptions;
 use weir::solver::outcome::Step;
 use weir::solver::system::LinearSystem;
 
-/// Solved to 1e-8 by `hybrid`.
+/// Solved to 1e-8 by `hybrid`. The update tolerance is off, so that the strategies and their peers have the same goal.
 pub fn solved(system: LinearSystem) -> LiveEngine {
     let analysis = Analysis::of(&system);
-    let mut engine = Engine::new(system, analysis, None, SolveOptions::default()).expect("hybrid");
+    let options = SolveOptions { update_tolerance: 0.0, ..SolveOptions::default() };
+    let mut engine = Engine::new(system, analysis, None, options).expect("hybrid");
     while !matches!(engine.step(), Step::Finished(_)) {}
     LiveEngine::of(engine).expect("numbers of ordinary size")
 }

@@ -156,6 +156,7 @@ impl OptionArguments {
             sweep: self.sweep,
             restart: self.restart,
             memory_bytes_max: self.memory_limit.saturating_mul(1 << 20),
+            ..SolveOptions::default()
         }
     }
 }

@@ -123,9 +123,18 @@ fn headed(reading: &Reading, is_settled: bool) -> HttpResponseBuilder {
             .insert_header(("weir-relative-residual", state.relative_residual.to_string()))
             .insert_header(("weir-converged", state.converged.to_string()));
         if let Some(accuracy) = &state.accuracy {
-            let Accuracy { error_bound, certainty, undetermined, undetermined_more } = accuracy;
+            let Accuracy {
+                error_bound,
+                certainty,
+                rounding_limited,
+                undetermined,
+                undetermined_more,
+            } = accuracy;
             if let Some(certainty) = certainty {
                 response.insert_header(("weir-certainty", certainty.as_str()));
+            }
+            if *rounding_limited {
+                response.insert_header(("weir-rounding-limited", "true"));
             }
             let parts = undetermined.len() + undetermined_more;
             response

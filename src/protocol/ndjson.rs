@@ -315,10 +315,14 @@ fn write_solution_state(object: &mut JsonObject<'_>, solution: &Solution) {
 
 /// How good an `x` is.
 pub fn write_accuracy(object: &mut JsonObject<'_>, accuracy: &Accuracy) {
-    let Accuracy { error_bound, certainty, undetermined, undetermined_more } = accuracy;
+    let Accuracy { error_bound, certainty, rounding_limited, undetermined, undetermined_more } =
+        accuracy;
     write_bound(object, error_bound);
     if let Some(certainty) = certainty {
         object.text("certainty", certainty);
+    }
+    if *rounding_limited {
+        object.flag("rounding_limited", true);
     }
     if !undetermined.is_empty() {
         object.value("undetermined", undetermined);

@@ -18,9 +18,10 @@ use crate::solver::change_tracker::XPartialMax;
 use crate::solver::options::{OptionFault, SolveOptions, UnknownName};
 
 /// Every option there is.
-const OPTIONS: [&str; 21] = [
+const OPTIONS: [&str; 22] = [
     "method",
     "tolerance",
+    "update_tolerance",
     "max_iterations",
     "preconditioner",
     "damping",
@@ -81,6 +82,7 @@ impl RequestOptions {
             "preconditioner" => solve.preconditioner = named(reader)?,
             "sweep" => set(&mut solve.sweep, named(reader)?),
             "tolerance" => set(&mut solve.tolerance, reader.number()?),
+            "update_tolerance" => set(&mut solve.update_tolerance, reader.number()?),
             "damping" => set(&mut solve.damping, reader.number()?),
             "max_iterations" => set(&mut solve.iterations_max, reader.integer(1..=u64::MAX)?),
             "restart" => {

@@ -122,6 +122,9 @@ struct Additions<'a> {
     swarm_enabled: bool,
     cost_aggregation: CostAggregation,
     reports: Cow<'a, Reports>,
+    /// Absent if it has its default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    update_tolerance: Option<f64>,
 }
 
 /// The same behind a record of updates.
@@ -227,7 +230,10 @@ impl SessionRecord {
             ids: Cow::Borrowed(accepted.ids()),
         };
         let room = 16 * matrix.nnz() + 24 * rhs.len() + 1_024;
+        let update_tolerance = self.options.update_tolerance;
+        let is_default = update_tolerance == SolveOptions::default().update_tolerance;
         let additions = Additions {
+            update_tolerance: (!is_default).then_some(update_tolerance),
             feeds: stream.feeds.clone(),
             swarm_enabled: stream.swarm_enabled,
             cost_aggregation: stream.cost_aggregation,
@@ -274,7 +280,7 @@ impl SessionRecord {
             tenant,
             opened_at: Timestamp { unix_microseconds: text.opened_at },
             is_attached: text.is_attached,
-            options: text.options.read()?,
+            options: text.options.read(additions.update_tolerance)?,
             stream: text.stream.read(&additions),
             checkpoint,
         })
@@ -435,6 +441,7 @@ impl OptionsText<'_> {
             method,
             preconditioner,
             tolerance,
+            update_tolerance: _,
             iterations_max,
             damping,
             sweep,
@@ -455,7 +462,7 @@ impl OptionsText<'_> {
         }
     }
 
-    fn read(self) -> Result<SolveOptions, RecordFault> {
+    fn read(self, update_tolerance: Option<f64>) -> Result<SolveOptions, RecordFault> {
         fn named<T: std::str::FromStr<Err: ToString>>(name: &str) -> Result<T, RecordFault> {
             name.parse().map_err(|fault: T::Err| RecordFault::Unreadable(fault.to_string()))
         }
@@ -464,6 +471,7 @@ impl OptionsText<'_> {
             method: named(&self.method)?,
             preconditioner,
             tolerance: self.tolerance,
+            update_tolerance: update_tolerance.unwrap_or(SolveOptions::default().update_tolerance),
             iterations_max: self.iterations_max,
             damping: self.damping,
             sweep: named(&self.sweep)?,

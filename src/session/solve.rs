@@ -553,7 +553,8 @@ mod tests {
         let n = 50_000;
         let system = gallery::diagonally_dominant(n, 250_000, 1).unwrap();
         let analysis = Analysis::of(&system);
-        let engine = Engine::new(system, analysis, None, SolveOptions::default()).unwrap();
+        let options = SolveOptions { update_tolerance: 0.0, ..SolveOptions::default() };
+        let engine = Engine::new(system, analysis, None, options).unwrap();
         let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
         let clock = Clock::scenario(&Timeline::default(), Timestamp { unix_microseconds: 0 });
         let charged = WorkCost::Charged { picoseconds_per_nonzero: 1_000 };

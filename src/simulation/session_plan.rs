@@ -36,6 +36,8 @@ pub struct SessionPlan {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tolerance: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub update_tolerance: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_iterations: Option<u64>,
     /// Announce each k-th iteration; where measuring is cheap, if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -258,6 +260,7 @@ impl SessionPlan {
             method: self.method.parse().map_err(name)?,
             preconditioner,
             tolerance: self.tolerance(),
+            update_tolerance: self.update_tolerance.unwrap_or(defaults.update_tolerance),
             iterations_max: self.max_iterations.unwrap_or(defaults.iterations_max),
             damping: self.damping.unwrap_or(defaults.damping),
             auto_correction: self.auto_correction.unwrap_or(true),

@@ -18,6 +18,10 @@ pub struct Accuracy {
     /// Present where fewer than three digits of `x` are certain: for people.
     #[schema(value_type = String, nullable = false)]
     pub certainty: Option<String>,
+    /// Whether rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    pub rounding_limited: bool,
     /// Present where the matrix is singular: what may be added to `x`, or why nothing solves the system.
     #[schema(required = false)]
     pub undetermined: Vec<Undetermined>,
@@ -29,7 +33,13 @@ pub struct Accuracy {
 impl Accuracy {
     /// Nothing is known but this bound.
     pub fn of_bound(error_bound: StatedBound) -> Self {
-        Self { error_bound, certainty: None, undetermined: vec![], undetermined_more: 0 }
+        Self {
+            error_bound,
+            certainty: None,
+            rounding_limited: false,
+            undetermined: vec![],
+            undetermined_more: 0,
+        }
     }
 
     /// What is to be said of an `x` with this relative error, which rounding of `A` would change by `sensitivity`.
@@ -84,6 +94,20 @@ pub struct StatedBound {
 
 impl StatedBound {
     pub const NONE: Self = Self { kind: BoundKind::None, absolute: f64::INFINITY, relative: None };
+
+    /// Whether it guarantees three digits, so that `x` needs no warning.
+    pub(crate) fn is_tight(self) -> bool {
+        self.relative.is_some_and(|relative| relative < THREE_DIGITS)
+    }
+
+    /// Returns the proven bound, unless it is loose enough to cause a warning and the estimate is not.
+    pub(crate) fn most_useful(proven: Self, estimate: impl FnOnce() -> Self) -> Self {
+        if proven.is_tight() {
+            return proven;
+        }
+        let estimate = estimate();
+        if estimate.is_tight() || proven.kind == BoundKind::None { estimate } else { proven }
+    }
 
     /// A bound of something that is now `size`.
     pub(crate) fn stated(kind: BoundKind, absolute: f64, size: f64) -> Self {

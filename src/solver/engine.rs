@@ -12,6 +12,7 @@ mod best;
 mod claims;
 mod correcting;
 mod ending;
+mod fallback;
 mod handover;
 mod held;
 mod midway;
@@ -86,6 +87,8 @@ pub struct Engine {
     digests: Vec<RowDigest>,
     /// Why `direct` failed, where `hybrid` went on without it.
     factorisation_failed: Option<StopReason>,
+    /// Whether `hybrid` has already tried a factorization in place of an iterative method.
+    has_tried_fallback: bool,
     /// The system that was given, where another is worked on because it is singular.
     held: Option<Box<Held>>,
     released: Option<Box<Released>>,
@@ -162,9 +165,9 @@ impl Engine {
         Ok(Self::begin_with(worked, scaling, (choice.method(), choice), x))
     }
 
-    /// The same matrix with another `b`, which has length n and is finite, from zero: what was set up is kept, and
-    /// what was found singular. O(nnz).
-    pub fn with_rhs(self, rhs: Vec<f64>) -> Self {
+    /// Starts a solve from zero with the same matrix, another finite `b` of length n and another tolerance. Reuses the
+    /// factorization or preconditioner, and the null space if one was found. O(nnz).
+    pub fn with_rhs(self, rhs: Vec<f64>, tolerance: f64) -> Self {
         let (matrix, _) = self.system.into_parts();
         let given = LinearSystem::new(matrix, rhs).expect("it was checked, and so is b");
         let worked = held::again(given, self.analysis, self.released);
@@ -176,8 +179,17 @@ impl Engine {
             _ => Scaling::of(worked.system.rows(), worked.system.rhs()),
         };
         let Choice { options, candidate, candidates, .. } = self.choice;
-        let choice = Choice::of(candidate, candidates, options);
+        let choice = Choice::of(candidate, candidates, SolveOptions { tolerance, ..options });
         Self::begin_with(worked, scaling, (method, choice), x)
+    }
+
+    /// Creates the current method, before its setup. A factorization is told if the matrix is known to be nonsingular.
+    fn fresh_method(&self) -> Method {
+        let mut method = self.choice.method();
+        if self.is_taken_as_regular {
+            method.take_as_regular();
+        }
+        method
     }
 
     /// Whether it has ended with a factorisation, which solves any other `b` as well.
@@ -196,10 +208,8 @@ impl Engine {
         let digests = digests_of(held.as_ref().map_or(&system, |held| &held.given));
         let is_taken_as_regular =
             analysis.nonsingular() || held.as_ref().is_some_and(|held| held.is_complete());
-        if let Method::Direct(direct) = &mut method
-            && is_taken_as_regular
-        {
-            direct.take_as_regular();
+        if is_taken_as_regular {
+            method.take_as_regular();
         }
         let mut engine = Self {
             rhs_norm: kernel::norm2(system.rhs()),
@@ -219,6 +229,7 @@ impl Engine {
             peak: 0.0,
             digests,
             factorisation_failed: None,
+            has_tried_fallback: false,
             held,
             released: None,
             undetermined: vec![],
@@ -381,10 +392,13 @@ impl Engine {
         let watch = self.watch.as_mut().filter(|_| is_watched);
         let alarm = watch.and_then(|watch| watch.observe(norm, outlook));
         if let Some(reason) = alarm
-            && !self.is_only_slow(&reason)
+            && (self.may_fall_back() || !self.is_only_slow(&reason))
         {
             let reason = self.in_callers_scale(reason);
             return self.give_up(reason);
+        }
+        if let Some(step) = self.fall_back_if_slow() {
+            return step;
         }
         Step::Iterated(Progress {
             iteration: self.iteration,
@@ -394,10 +408,11 @@ impl Engine {
         })
     }
 
-    /// A method that converges for certain is never given up for being slow, only at the limit of
-    /// rounding.
+    /// Whether a method that is guaranteed to converge should continue: it is above the rounding floor, and its best
+    /// residual still improves, however slowly.
     fn is_only_slow(&self, reason: &StopReason) -> bool {
         hybrid::certain(&self.analysis, &self.choice.candidate, &self.choice.options)
+            && !self.watch.as_ref().is_some_and(Watch::is_stuck)
             && self.iterate.norm.is_finite()
             && self.precision_limit(reason).is_none()
     }
@@ -499,7 +514,7 @@ impl Engine {
     /// Lowers the memory that factors may take to what there is. To be called before the first step.
     pub fn limit_memory(&mut self, bytes_max: u64) {
         self.choice.limit_memory(bytes_max);
-        self.method = self.choice.method();
+        self.method = self.fresh_method();
     }
 
     /// What [`heed`](Self::heed) was given.

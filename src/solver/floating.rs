@@ -49,8 +49,8 @@ pub(crate) fn is_zero_sum(sum: f64, size: f64, entries: usize) -> bool {
     size > 0.0 && sum.abs() <= (entries as f64 + 2.0) * f64::EPSILON * size
 }
 
-/// For each unknown the first one of those that it hangs together with.
-fn roots(rows: Rows) -> Vec<u32> {
+/// Labels each unknown with the first unknown of its connected component. O(nnz).
+pub(crate) fn roots(rows: Rows) -> Vec<u32> {
     let mut parents: Vec<u32> = (0..rows.count() as u32).collect();
     let root_of = |parents: &mut [u32], mut at: u32| {
         while parents[at as usize] != at {

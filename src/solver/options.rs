@@ -140,6 +140,9 @@ pub struct SolveOptions {
     /// Relative: how small the residual must be, as a whole and in every row (see [`solved`](super::solved)). In
     /// `(0, 1)`.
     pub tolerance: f64,
+    /// Live systems only: the largest residual that any row may have after an update, relative to the mean absolute
+    /// change that the update made to the rows it touched. In `[0, 1)`; 0 disables the criterion.
+    pub update_tolerance: f64,
     /// At least 1.
     pub iterations_max: u64,
     /// Weight of a `jacobi` or `gauss_seidel` correction, in `(0, 2)`.
@@ -160,6 +163,7 @@ impl Default for SolveOptions {
             method: MethodName::Hybrid,
             preconditioner: None,
             tolerance: 1e-8,
+            update_tolerance: 1e-6,
             iterations_max: 10_000,
             damping: 1.0,
             sweep: Sweep::Forward,
@@ -183,12 +187,18 @@ pub struct OptionFault {
 impl SolveOptions {
     /// Checks every range and reports all that are broken, in the order of the members.
     pub fn faults(&self) -> Vec<OptionFault> {
-        let checks: [(bool, &'static str, &'static str, String); 5] = [
+        let checks: [(bool, &'static str, &'static str, String); 6] = [
             (
                 self.tolerance > 0.0 && self.tolerance < 1.0,
                 "tolerance",
                 "between 0 and 1, both excluded",
                 self.tolerance.to_string(),
+            ),
+            (
+                (0.0..1.0).contains(&self.update_tolerance),
+                "update_tolerance",
+                "at least 0 and less than 1",
+                self.update_tolerance.to_string(),
             ),
             (
                 self.iterations_max >= 1,

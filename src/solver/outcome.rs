@@ -85,7 +85,7 @@ pub struct MethodSwitch {
 /// How a solve ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
-    /// The true residual, recomputed from `b − A x` at the end, meets the tolerance.
+    /// The true residual, recomputed from `b − A x` at the end, meets the tolerance or is at the rounding floor.
     Converged {
         residual_norm: f64,
     },
@@ -111,13 +111,15 @@ pub enum StopReason {
         "{method} stagnates: residual norm {residual_norm:.3e} fell by less than {expected_fall_percent} % over the last {window} iterations"
     )]
     Stagnated { method: MethodName, residual_norm: f64, window: u64, expected_fall_percent: u32 },
-    /// No solution was found because `A` is singular, or too close to it for this tolerance.
-    #[error("the matrix is numerically singular: {evidence}")]
+    /// `A` is singular to working precision, and neither a solution nor a proof that there is none was found.
+    #[error(
+        "could not determine whether a solution exists: the matrix is numerically singular, {evidence}"
+    )]
     Singular { evidence: String },
     /// `A` is singular and `b` does not suit it: no `x` solves all rows.
     #[error("no x solves the system: {evidence}")]
     Inconsistent { evidence: String, way_out: String },
-    /// Rounding alone keeps the residual above the tolerance; `x` is as good as f64 gets.
+    /// The residual stopped improving above the tolerance, and rounding errors are too large to accept `x`.
     #[error(
         "residual norm {residual_norm:.3e} is at the rounding limit {rounding_limit:.3e}, above the tolerance"
     )]

@@ -6,13 +6,15 @@
 //! wrong wherever `b` is small: beside a boundary value that is held by a penalty, say. The second compares
 //! each row with its own scale. It is a backward error: `x` solves a system whose rows differ from the given
 //! ones by `t` of their norm. The componentwise form, with `|aᵢ| |x|`, asks too much of iterative methods where
-//! `x` decays: far from a source there is nothing but rounding.
+//! `x` decays: far from a source there is nothing but rounding. If the matrix has several connected components, each
+//! is judged by its own part of `x`.
 //!
-//! Rounding allows no such residual beside large entries and a small `b`. An `x` whose entries are right to the
-//! tolerance, by the estimate of a refined factorisation, then solves the system as well.
+//! If rounding errors keep the residual norm above the tolerance, an `x` whose residual is at the rounding floor solves
+//! the system as well, and is reported as `rounding_limited`.
 //!
 //! Source: Oettli and Prager 1964; Arioli, Demmel and Duff 1989; Higham 2002, §7.1.
 
+use crate::solver::floating;
 use crate::solver::kernel;
 use crate::solver::system::Rows;
 
@@ -26,15 +28,32 @@ pub(crate) fn row_norms(rows: Rows) -> Vec<f64> {
     (0..rows.count()).map(|row| row_norm(rows, row)).collect()
 }
 
-/// The residuals at or below which rows are solved, where `norms` are their [`row_norms`].
-pub(crate) fn row_limits(norms: &[f64], rhs: &[f64], x: &[f64], tolerance: f64) -> Vec<f64> {
+/// An unknown is judged by the largest entry of `x`, but by at most this many times the largest in its own component.
+const COMPONENT_SPREAD: f64 = 10.0;
+
+/// For each row, the size of `x` by which it is judged. Unknowns that it is not coupled to hardly count.
+/// O(n) for a connected matrix, otherwise O(nnz).
+pub(crate) fn x_scales(rows: Rows, rhs: &[f64], x: &[f64], is_connected: bool) -> Vec<f64> {
     let x_max = kernel::max_abs(x);
-    let limit = |(norm, b): (&f64, &f64)| row_limit(*norm, b.abs(), x_max, tolerance);
-    norms.iter().zip(rhs).map(limit).collect()
+    if is_connected {
+        return vec![x_max; x.len()];
+    }
+    let roots = floating::roots(rows);
+    let (mut largest, mut is_loaded) = (vec![0.0_f64; x.len()], vec![false; x.len()]);
+    for (row, &root) in roots.iter().enumerate() {
+        largest[root as usize] = largest[root as usize].max(x[row].abs());
+        is_loaded[root as usize] |= rhs[row] != 0.0;
+    }
+    // The solution of a component without a load is 0, which no iteration reaches in a relative sense.
+    let scale = |root: usize| {
+        if is_loaded[root] { x_max.min(COMPONENT_SPREAD * largest[root]) } else { x_max }
+    };
+    roots.iter().map(|&root| scale(root as usize)).collect()
 }
 
-/// The residual at or below which a row is solved.
+/// The residual at or below which a row is solved. Never less than the rounding error of the row.
 pub fn row_limit(norm: f64, rhs: f64, x_max: f64, tolerance: f64) -> f64 {
+    let tolerance = tolerance.max(NOISE);
     tolerance * norm * x_max + tolerance * rhs.abs()
 }
 

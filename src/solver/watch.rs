@@ -17,6 +17,9 @@ const FALL_PERCENT_MIN: u32 = 1;
 /// Windows in a row in which coming down from a hump counts as progress.
 const DESCENTS_MAX: u32 = 3;
 
+/// Consecutive windows without a new best residual after which every method is stuck, whatever its theory promises.
+const IDLE_WINDOWS_MAX: u32 = 20;
+
 /// The course of one method's residual norm.
 #[derive(Debug, Clone)]
 pub(crate) struct Watch {
@@ -30,6 +33,8 @@ pub(crate) struct Watch {
     peak: f64,
     /// Windows in a row that ended below half their peak without a new best.
     descents: u32,
+    /// Consecutive windows without a new best residual.
+    idle_windows: u32,
 }
 
 /// What the engine knows beside the norm.
@@ -51,7 +56,13 @@ impl Watch {
             window: (iteration, norm),
             peak: norm,
             descents: 0,
+            idle_windows: 0,
         }
+    }
+
+    /// Whether the best residual has stopped improving altogether.
+    pub fn is_stuck(&self) -> bool {
+        self.idle_windows >= IDLE_WINDOWS_MAX
     }
 
     /// Takes in the norm after an iteration; says so when the method should be given up.
@@ -74,6 +85,7 @@ impl Watch {
         let peak = std::mem::replace(&mut self.peak, norm);
         self.window = (outlook.iteration, self.best);
         let fall = self.best / best_at_start;
+        self.idle_windows = if fall < 1.0 { 0 } else { self.idle_windows + 1 };
         if arrives(fall, self.best, window, outlook) {
             self.descents = 0;
             return None;

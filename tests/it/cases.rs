@@ -78,10 +78,12 @@ fn a_residual_that_64_bits_cannot_have_is_not_asked_of_an_x_that_is_right() {
         assert!((x - known).abs() < 1e-11, "{x} is not {known}");
     }
     assert!(document["error_bound"]["absolute"].as_f64().unwrap() < 1e-10, "{document:#}");
-    // Where a method comes no closer, another may.
-    let (code, document, _) = solve("closed-switch", &["-m", "cg"]);
-    assert_eq!((code, &document["ended"]), (1, &Value::from("precision_limit")), "{document:#}");
-    assert!(text(&document["way_out"]).contains("`hybrid`: it solves this system"), "{document:#}");
+    assert_eq!(document["rounding_limited"], true, "{document:#}");
+    // An iterative method stops at the rounding floor too, and its bound covers its larger error.
+    let (code, document, x) = solve("closed-switch", &["-m", "cg"]);
+    assert_eq!((code, &document["rounding_limited"]), (0, &Value::from(true)), "{document:#}");
+    let bound = document["error_bound"]["absolute"].as_f64().unwrap();
+    assert!((x[0] + 0.2).abs() <= bound + 1e-11, "{x:?}: {document:#}");
 }
 
 #[test]

@@ -213,6 +213,10 @@ fn settle(live: &mut LiveEngine) {
         if live.is_settled() {
             return;
         }
+        if live.is_solved_anew() {
+            live.solve_anew(1 << 20);
+            continue;
+        }
         let offers = live.offers();
         let least = offers.iter().min_by_key(|offer| (offer.predicted + offer.set_up).nonzeros);
         let engine = least.expect("somebody can work").engine;

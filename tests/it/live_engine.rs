@@ -97,6 +97,11 @@ fn of_method(system: LinearSystem, method: MethodName) -> LiveEngine {
     solved(system, SolveOptions { method, ..SolveOptions::default() })
 }
 
+/// Solved by `hybrid` without the update tolerance, so that relaxation may work beside a factorization.
+fn relaxable(system: LinearSystem) -> LiveEngine {
+    solved(system, SolveOptions { update_tolerance: 0.0, ..SolveOptions::default() })
+}
+
 /// Works as the governor says, with a clock that charges a nanosecond an entry; returns why nobody
 /// could settle the system, if so.
 fn settle(live: &mut LiveEngine, governor: &mut Governor) -> Option<LiveStop> {
@@ -243,7 +248,7 @@ fn every_engine_alone_settles_what_it_offers() {
         let mut draws = Draws::seeded(7);
         let system = dominant(60, &mut draws);
         let mut model = Model::of(&system);
-        let mut live = of_method(system, MethodName::Hybrid);
+        let mut live = relaxable(system);
         for step in 0..50 {
             let mut delta = CostDelta::default();
             let row = draws.below(60);
@@ -525,7 +530,7 @@ fn a_matrix_that_turns_singular_ends_by_type_and_is_solved_when_it_is_mended() {
 }
 
 #[test]
-fn a_tolerance_below_rounding_ends_at_the_precision_limit() {
+fn a_tolerance_below_rounding_settles_at_the_rounding_floor() {
     let mut draws = Draws::seeded(9);
     let system = dominant(300, &mut draws);
     let mut model = Model::of(&system);
@@ -535,9 +540,8 @@ fn a_tolerance_below_rounding_ends_at_the_precision_limit() {
     let mut delta = CostDelta::default();
     model.set_rhs(&mut delta, 7, 0.25);
     live.apply(&delta).unwrap();
-    let stop = settle(&mut live, &mut governor).expect("no state is so exact");
-    let is_limit = matches!(stop, LiveStop::Method(StopReason::PrecisionLimit { .. }));
-    assert!(is_limit || matches!(stop, LiveStop::Relaxation(_)), "{stop}");
+    assert_eq!(settle(&mut live, &mut governor), None);
+    assert!(live.accuracy().rounding_limited && live.offers().is_empty());
     assert!(live.measure() <= 1e-13 * live.rhs_norm(), "what can be reached is reached");
     check_bound(&mut live, &model, "at the limit");
 }

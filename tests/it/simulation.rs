@@ -211,6 +211,7 @@ sessions:
   - name: live
     system: { kind: diagonally_dominant, unknowns: 3000, nonzeros: 15000 }
     verification_interval: 5
+    update_tolerance: 0
     costs: { starts_at: 10 ms, every: 50us, updates: 200, costs: 20, entries: 1 }
   - name: slow
     system: { kind: poisson_2d, side: 60 }

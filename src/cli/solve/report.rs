@@ -121,6 +121,8 @@ pub struct Report {
     error_bound: Option<Bound>,
     /// Where fewer than three digits of `x` are certain.
     certainty: Option<String>,
+    /// Whether rounding errors keep the residual above the tolerance.
+    rounding_limited: bool,
     /// What a singular matrix leaves open.
     undetermined: Vec<Undetermined>,
     /// The same for people, each with what would determine it.
@@ -182,6 +184,7 @@ impl Report {
             relative_residual: None,
             error_bound: None,
             certainty: None,
+            rounding_limited: false,
             undetermined: vec![],
             parts: vec![],
             undetermined_more: 0,
@@ -208,6 +211,7 @@ impl Report {
         let accuracy = engine.accuracy();
         self.error_bound = Some(Bound::of(accuracy.error_bound));
         self.certainty.clone_from(&accuracy.certainty);
+        self.rounding_limited = accuracy.rounding_limited;
         self.parts =
             accuracy.undetermined.iter().map(|part| (part.to_string(), part.way_out())).collect();
         self.undetermined = accuracy.undetermined;
@@ -396,8 +400,8 @@ impl Report {
             self.tolerance
         );
         match self.converged {
-            true if relative_residual > self.tolerance => {
-                format!("{state}; 64-bit numbers allow no smaller one, and x is right")
+            true if self.rounding_limited => {
+                format!("{state}; this is the rounding floor of double precision")
             }
             true => state,
             false => format!("{}; {state}", self.detail),

@@ -227,6 +227,11 @@ pub fn add_certainty(components: &mut Components, properties: &mut Value) {
         "type": "string",
         "description": "Present where fewer than three digits of `x` are certain: for people.",
     });
+    properties["rounding_limited"] = json!({
+        "type": "boolean",
+        "description": "Present if rounding errors keep the residual above the tolerance. `x` then has the best \
+                        attainable accuracy.",
+    });
     properties["undetermined"] = json!({
         "type": "array",
         "items": components.add::<Undetermined>(),

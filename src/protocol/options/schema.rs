@@ -11,8 +11,15 @@ use crate::solver::options::{MethodName, PreconditionerName, SolveOptions, Sweep
 
 /// What each option may be, apart from `null`, which leaves the default.
 pub fn options(components: &mut Components) -> Map<String, Value> {
-    let SolveOptions { tolerance, iterations_max, damping, restart, memory_bytes_max, .. } =
-        SolveOptions::default();
+    let SolveOptions {
+        tolerance,
+        update_tolerance,
+        iterations_max,
+        damping,
+        restart,
+        memory_bytes_max,
+        ..
+    } = SolveOptions::default();
     let whole = |from: u64, default: Value, description: &str| {
         json!({
             "type": "integer", "minimum": from, "maximum": u64::MAX, "default": default,
@@ -44,6 +51,12 @@ pub fn options(components: &mut Components) -> Map<String, Value> {
         "tolerance": {
             "type": "number", "exclusiveMinimum": 0, "exclusiveMaximum": 1, "default": tolerance,
             "description": "Solved when `‖b − A x‖₂` is at most this part of `‖b‖₂`, and each row by its own scale.",
+        },
+        "update_tolerance": {
+            "type": "number", "minimum": 0, "exclusiveMaximum": 1, "default": update_tolerance,
+            "description": "Live sessions only: after an update, the residual of each row is at most this fraction of the \
+                            update's mean absolute change, or at the rounding floor. 0 disables this criterion: updates \
+                            are then cheaper, and those below `tolerance` do not move `x`.",
         },
         "max_iterations": whole(1, json!(iterations_max), "Of all methods together."),
         "damping": {

@@ -38,7 +38,9 @@ impl State {
         match outcome {
             Outcome::Converged { residual_norm } => {
                 let detail = match self.summary.relative(residual_norm) > self.summary.tolerance {
-                    true => "x is right to the tolerance; 64-bit numbers allow no smaller residual",
+                    true => {
+                        "the residual is at the rounding floor: x has the best attainable accuracy"
+                    }
                     false => "the residual meets the tolerance",
                 };
                 self.end_because(EndReason::Converged, detail.to_owned());

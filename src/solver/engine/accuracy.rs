@@ -42,7 +42,9 @@ impl Engine {
     fn find_accuracy(&mut self) -> Accuracy {
         let error_bound = self.error_bound();
         let sensitivity = match &self.method {
-            Method::Direct(direct) => direct.sensitivity(),
+            // The factor is that of another matrix if a null space was pinned.
+            Method::Direct(_) if !self.undetermined().is_empty() => 0.0,
+            Method::Direct(direct) => direct.sensitivity(&self.problem(), &self.iterate.x),
             Method::Jacobi(_)
             | Method::GaussSeidel(_)
             | Method::Cg(_)
@@ -54,13 +56,14 @@ impl Engine {
         Accuracy {
             error_bound,
             certainty: certainty.filter(|_| self.inconsistency().is_none()).map(str::to_owned),
+            rounding_limited: self.attained_norm > self.choice.options.tolerance * self.rhs_norm,
             undetermined: self.undetermined().to_vec(),
             undetermined_more: self.undetermined_more,
         }
     }
 
     fn find_error_bound(&mut self) -> StatedBound {
-        if self.inconsistency().is_some() {
+        if self.inconsistency().is_some() || self.is_imbalance_unproven() {
             return StatedBound::NONE;
         }
         let x = self.solution().to_vec();
@@ -69,9 +72,13 @@ impl Engine {
             return StatedBound::stated(BoundKind::Estimated, 0.0, size);
         }
         let is_strict = self.analysis().row_dominance.kind == DominanceKind::Strict;
-        if let Some(proven) = is_strict.then(|| proven_bound(self.system(), &x)).flatten() {
-            return StatedBound::stated(BoundKind::Proven, proven, size);
-        }
+        let proven = is_strict.then(|| proven_bound(self.system(), &x)).flatten();
+        let proven = proven.map(|proven| StatedBound::stated(BoundKind::Proven, proven, size));
+        StatedBound::most_useful(proven.unwrap_or(StatedBound::NONE), || self.estimated_bound(size))
+    }
+
+    /// Estimates the error of `x`, whose largest entry is `size`.
+    fn estimated_bound(&self, size: f64) -> StatedBound {
         let estimated = match &self.method {
             Method::Direct(direct) => {
                 let error = direct.error(kernel::max_abs(&self.iterate.x));

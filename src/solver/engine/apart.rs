@@ -53,7 +53,7 @@ impl Engine {
         if !self.can_detach() {
             return None;
         }
-        let waiting = self.choice.method();
+        let waiting = self.fresh_method();
         let method = Box::new(std::mem::replace(&mut self.method, waiting));
         let matrix = self.system.matrix().clone();
         let snapshot = Box::new(Snapshot::new(matrix, self.system.rhs().to_vec(), version));

@@ -164,7 +164,7 @@ impl Engine {
             self.method.restart();
         } else {
             self.forget_set_up();
-            self.method = self.choice.method();
+            self.method = self.fresh_method();
         }
         self.measured_at = self.iteration;
         self.measured_norm = self.iterate.norm;

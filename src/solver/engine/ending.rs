@@ -4,8 +4,6 @@
 use crate::solver::engine::Engine;
 use crate::solver::engine::claims::FalseClaims;
 use crate::solver::engine::held::left_off;
-use crate::solver::kernel;
-use crate::solver::method::Method;
 use crate::solver::method::hybrid::Candidate;
 use crate::solver::options::MethodName;
 use crate::solver::outcome::{MethodSwitch, Outcome, Step, StopReason};
@@ -25,7 +23,13 @@ impl Engine {
             return self.finish_converged();
         }
         if let Some(limit) = self.precision_limit(&reason) {
-            return self.stop(limit);
+            return match self.may_fall_back() {
+                true => self.fall_back(limit.to_string(), Some(limit)),
+                false => self.stop(limit),
+            };
+        }
+        if matches!(reason, StopReason::Stagnated { .. }) && self.may_fall_back() {
+            return self.fall_back(reason.to_string(), Some(reason));
         }
         if matches!(reason, StopReason::PrecisionLimit { .. }) {
             return self.stop(reason);
@@ -98,7 +102,7 @@ impl Engine {
         self.forget_set_up();
         let to = next.method;
         self.choice.take(next);
-        self.method = self.choice.method();
+        self.method = self.fresh_method();
         self.claims = FalseClaims::default();
         (self.gap, self.peak) = (0.0, self.iterate.norm);
         self.keep_best();
@@ -131,9 +135,10 @@ impl Engine {
         self.fit_to_range();
         let found = self.scaling.unscale_norm(self.iterate.norm);
         let reason = match reason {
-            StopReason::IterationLimit { iterations_max, .. } => {
-                StopReason::IterationLimit { iterations_max, residual_norm: found }
-            }
+            // More iterations would not help a matrix that a factorization has found to be singular.
+            StopReason::IterationLimit { iterations_max, .. } => (self.factorisation_failed.take())
+                .filter(|failure| matches!(failure, StopReason::Singular { .. }))
+                .unwrap_or(StopReason::IterationLimit { iterations_max, residual_norm: found }),
             StopReason::PrecisionLimit { rounding_limit, .. } => {
                 StopReason::PrecisionLimit { residual_norm: found, rounding_limit }
             }
@@ -179,8 +184,13 @@ impl Engine {
 
     fn finish(&mut self, outcome: Outcome) -> Step {
         let outcome = match outcome {
+            Outcome::Stopped(StopReason::Inconsistent { .. }) if self.is_imbalance_unproven() => {
+                (self.undetermined, self.undetermined_more) = (vec![], 0);
+                let evidence = "and its null space was only partly found".to_owned();
+                Outcome::Stopped(StopReason::Singular { evidence })
+            }
             Outcome::Stopped(StopReason::PrecisionLimit { residual_norm, .. })
-                if self.is_right_to_tolerance() =>
+                if self.is_at_rounding_floor() =>
             {
                 self.attained_norm = residual_norm;
                 Outcome::Converged { residual_norm }
@@ -192,15 +202,13 @@ impl Engine {
         Step::Finished(outcome)
     }
 
-    /// Whether the entries of `x` are as close as was asked for, and all rows solved, although 64 bits allow no such
-    /// residual.
-    fn is_right_to_tolerance(&self) -> bool {
-        let Method::Direct(direct) = &self.method else { return false };
-        let size = kernel::max_abs(&self.iterate.x);
-        let is_close =
-            direct.error(size).is_some_and(|error| error <= self.choice.options.tolerance * size);
-        is_close
-            && self.iterate.r.iter().zip(self.limits_of_rows()).all(|(r, limit)| r.abs() <= limit)
+    /// Whether `x` has the best attainable accuracy: every row is solved, and either refinement has converged or the
+    /// residual is no larger than its own rounding error.
+    fn is_at_rounding_floor(&self) -> bool {
+        let mut rows = self.iterate.r.iter().zip(self.limits_of_rows());
+        rows.all(|(r, limit)| r.abs() <= limit)
+            && (self.method.has_refined_fully()
+                || residual::limit_reached(&self.problem(), &self.iterate).is_some())
     }
 
     /// A reason found in the engine's scale, in the caller's.

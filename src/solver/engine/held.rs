@@ -7,6 +7,7 @@
 //! `x_p = 0` and `A x = b`; else `σ x_p` is what row `q` lacks, and all other rows are solved.
 
 mod idle;
+mod inconsistency;
 
 use std::collections::BTreeMap;
 
@@ -75,6 +76,8 @@ pub(super) struct Released {
     analysis: Analysis,
     pins: Vec<(Pin, Free)>,
     directions: Directions,
+    /// Whether some rows are left unsolved without a proof that no `x` solves them.
+    is_imbalance_unproven: bool,
 }
 
 /// A system to work on, and the given one where that is another.
@@ -129,7 +132,7 @@ pub(super) fn again(
     released: Option<Box<Released>>,
 ) -> Worked {
     let Some(released) = released else { return Worked { system: given, analysis, held: None } };
-    let Released { analysis: of_system, pins, directions } = *released;
+    let Released { analysis: of_system, pins, directions, .. } = *released;
     let system = pinned(&given, &pins).expect("the same entries were added before");
     let held = Held { given, analysis, pins, directions: Some(directions) };
     Worked { system, analysis: of_system, held: Some(Box::new(held)) }
@@ -227,6 +230,11 @@ impl Engine {
         lacking().next().map(|_| StopReason::Inconsistent { evidence, way_out })
     }
 
+    /// Whether rows are left unsolved although the system was not shown to be inconsistent.
+    pub(super) fn is_imbalance_unproven(&self) -> bool {
+        self.released.as_ref().is_some_and(|released| released.is_imbalance_unproven)
+    }
+
     /// Pins what a factorisation has found to depend on the rest, and begins anew.
     pub(super) fn pin(&mut self, pins: Vec<Pin>, work: Work) -> Option<Step> {
         let held = self.held.get_or_insert_with(|| {
@@ -283,12 +291,7 @@ impl Engine {
         self.choice.candidates = others.unwrap_or_default().into();
         self.choice.candidates.retain(|other| other.method != MethodName::Direct);
         self.forget_set_up();
-        self.method = self.choice.method();
-        if let Method::Direct(direct) = &mut self.method
-            && self.is_taken_as_regular
-        {
-            direct.take_as_regular();
-        }
+        self.method = self.fresh_method();
         self.best = None;
         self.closeness = 1.0;
         self.row_limits.clear();
@@ -321,9 +324,9 @@ impl Engine {
                 directions = held.directions.clone().unwrap_or_default();
             }
             let excesses = self.excesses(&held, &directions);
-            (directions, excesses)
+            (directions, excesses, self.dependent_rows(&held))
         });
-        let (directions, excesses) = match asked {
+        let (directions, excesses, dependent_rows) = match asked {
             Ok(found) => found,
             Err(left_off) => {
                 self.held = Some(held);
@@ -376,13 +379,21 @@ impl Engine {
             Undetermined { freedom, unknowns, count, row, col, excess }
         });
         let mut parts: Vec<Undetermined> = parts.collect();
+        let unbalanced = || parts.iter().filter(|part| !part.is_balanced());
+        let is_imbalance_unproven = unbalanced().next().is_some()
+            && !unbalanced().any(|part| dependent_rows.contains(&(part.row as usize)));
         self.undetermined_more = parts.len().saturating_sub(PARTS_MAX);
         if self.undetermined_more > 0 {
             parts.sort_by_key(Undetermined::is_balanced);
         }
         parts.truncate(PARTS_MAX);
         self.undetermined = parts;
-        self.released = Some(Box::new(Released { analysis, pins: held.pins, directions }));
+        self.released = Some(Box::new(Released {
+            analysis,
+            pins: held.pins,
+            directions,
+            is_imbalance_unproven,
+        }));
         Ok(())
     }
 

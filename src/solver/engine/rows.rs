@@ -24,7 +24,10 @@ impl Engine {
         let tolerance = self.choice.options.tolerance;
         let norm_min = if self.scaled.is_none() { self.analysis.diagonal.smallest } else { 0.0 };
         let Iterate { x, r, .. } = &self.iterate;
-        if self.row_limits.is_empty() && solved::surely_in_every_row(r, x, norm_min, tolerance) {
+        if self.row_limits.is_empty()
+            && self.is_connected()
+            && solved::surely_in_every_row(r, x, norm_min, tolerance)
+        {
             return true;
         }
         self.measure_every_row();
@@ -102,7 +105,14 @@ impl Engine {
     /// The residuals at which rows are solved.
     pub(super) fn limits_of_rows(&self) -> Vec<f64> {
         let problem = self.problem();
-        let norms = solved::row_norms(problem.rows);
-        solved::row_limits(&norms, problem.rhs, &self.iterate.x, self.choice.options.tolerance)
+        let (rows, rhs, tolerance) = (problem.rows, problem.rhs, self.choice.options.tolerance);
+        let scales = solved::x_scales(rows, rhs, &self.iterate.x, self.is_connected());
+        let limit =
+            |row| solved::row_limit(solved::row_norm(rows, row), rhs[row], scales[row], tolerance);
+        (0..rhs.len()).map(limit).collect()
+    }
+
+    fn is_connected(&self) -> bool {
+        self.analysis.components.count == 1
     }
 }

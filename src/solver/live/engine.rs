@@ -20,6 +20,8 @@ mod since;
 mod standing;
 mod start_snapshot;
 mod tolerance;
+mod update_tolerance;
+mod watchdog;
 mod wear;
 mod witness;
 
@@ -35,7 +37,7 @@ use crate::solver::live::engine::estimate::NormEstimate;
 use crate::solver::live::engine::iteration::{Aim, Iteration};
 use crate::solver::live::engine::iteration_run::RunEnd;
 use crate::solver::live::engine::offering::Look;
-use crate::solver::live::engine::path::Path;
+use crate::solver::live::engine::path::{Path, PathGoal};
 use crate::solver::live::engine::proof::Proof;
 use crate::solver::live::engine::rows::RowWatch;
 use crate::solver::live::engine::standing::Standing;
@@ -54,6 +56,8 @@ pub use report::{
 use set_up::{Pending, SetUpKind};
 pub use set_up::{SetUp, SetUpJob};
 use since::Since;
+use update_tolerance::UpdateTolerance;
+use watchdog::Watchdog;
 
 /// A matrix may grow to this many times its entries, and by so many for each row.
 const GROWTH_MAX: usize = 4;
@@ -81,6 +85,8 @@ const SEARCH_PRODUCTS_MAX: u64 = 4_000;
 pub struct LiveEngine {
     live: LiveSystem,
     tolerance: Tolerance,
+    updates: UpdateTolerance,
+    watchdog: Watchdog,
     standing: Standing,
     proof: Proof,
     /// What stands where nothing is proven.
@@ -146,6 +152,7 @@ impl LiveEngine {
             memory_bytes_max: options.memory_bytes_max,
         };
         let proof = Proof::of(&rest.analysis, system.rows(), limits);
+        let updates = UpdateTolerance::new(options.update_tolerance, &rest.analysis, system.rows());
         let entries_max = entries_max(system.nonzeros(), system.order(), options);
         let threshold = tolerance.row_threshold();
         let live = LiveSystem::new(system, &rest.x, threshold, entries_max).map_err(refused)?;
@@ -168,6 +175,8 @@ impl LiveEngine {
             max_at_most: f64::INFINITY,
             rows: RowWatch::of(live.matrix()),
             standing: Standing::of(&rest.analysis),
+            updates,
+            watchdog: Watchdog::new(f64::INFINITY),
             live,
             tolerance,
             proof,
@@ -201,6 +210,7 @@ impl LiveEngine {
             applied.rhs.iter().for_each(|change| since.rhs_changed(change));
             applied.entries.iter().for_each(|change| since.entry_changed(change));
         }
+        self.note_update(&applied, solved.is_some_and(|it| it.version == self.version));
         self.solved = solved;
         self.look_of_run = None;
         self.version += 1;
@@ -219,8 +229,8 @@ impl LiveEngine {
         }
         if !applied.entries.is_empty() {
             self.follow_rows(&applied);
-            self.follow_cap();
         }
+        self.follow_cap();
         if !applied.rhs.is_empty() && self.tolerance.follow(self.live.rhs()) {
             let threshold = self.tolerance.row_threshold();
             self.live.set_threshold(threshold).expect("a row threshold is positive and normal");
@@ -228,6 +238,7 @@ impl LiveEngine {
         if !(applied.rhs.is_empty() && applied.entries.is_empty()) {
             self.iteration.system_changed();
             self.relaxation_failed = false;
+            self.watchdog = Watchdog::new(self.norm_at_most);
         }
         Ok(applied)
     }
@@ -249,13 +260,18 @@ impl LiveEngine {
         self.version
     }
 
-    /// Whether `x` is certain to solve the system, as a whole and in every row (see [`solved`](crate::solver::solved)).
-    /// O(1).
+    /// Whether `x` is certain to solve the system, as a whole and in every row (see [`solved`](crate::solver::solved)),
+    /// and resolves every update to the update tolerance. O(1).
     pub fn is_settled(&self) -> bool {
-        if let Some(is_settled) = self.settled_anew() {
-            return is_settled;
+        self.rests_at_zero() && !self.is_left_to_new_solve()
+            || self.meets_thresholds() && !self.needs_refinement()
+    }
+
+    fn meets_thresholds(&self) -> bool {
+        if let Some(is_solved) = self.settled_anew() {
+            return is_solved;
         }
-        (self.norm_at_most <= self.tolerance.certain_threshold()
+        (self.norm_at_most <= self.tolerance.norm_threshold()
             && self.max_at_most <= self.tolerance.cap())
             || (self.live.is_settled() && self.tolerance.is_met_by_rows(self.live.drift()))
     }
@@ -273,7 +289,7 @@ impl LiveEngine {
         Some(Settlement {
             version: self.version,
             residual_norm: self.norm_at_most.min(by_rows),
-            residual_threshold: self.tolerance.threshold(),
+            residual_threshold: self.residual_threshold(),
         })
     }
 
@@ -287,6 +303,10 @@ impl LiveEngine {
         self.note_norm(run_end.norm);
         if run_end.is_better {
             self.solved = run_end.settles;
+            self.updates.is_refined = run_end.is_refined;
+            if run_end.settles.is_some() {
+                self.updates.run_settled();
+            }
             self.runs_ended += 1;
         }
     }
@@ -327,6 +347,11 @@ impl LiveEngine {
             }
             (None, LiveEnd::Paused | LiveEnd::Prepared(_) | LiveEnd::Failed(_)) => {}
         }
+        self.watch_progress(&done);
+        if self.updates.is_refined && !self.is_settled() {
+            // The tolerance is below the rounding floor. A solve from scratch tells whether x is acceptable.
+            self.ask_for_new_solve();
+        }
         // A small norm may hide a row that is not solved.
         match done.end {
             LiveEnd::Settled if !self.is_settled() => LiveWork { end: LiveEnd::Paused, ..done },
@@ -336,6 +361,10 @@ impl LiveEngine {
 
     fn follow_path(&mut self, entries_max: u64) -> (LiveWork, Option<f64>) {
         let is_pending = self.is_pending(SetUpKind::Path);
+        let goal = PathGoal {
+            threshold: self.tolerance.certain_threshold(),
+            is_near_floor: self.is_near_floor(),
+        };
         let Some(path) = self.path.as_mut().filter(|_| !is_pending) else {
             let evidence = match is_pending {
                 true => "it is being set up",
@@ -346,13 +375,13 @@ impl LiveEngine {
             return (LiveWork { work: Work::default(), end }, None);
         };
         self.iteration.abandon();
-        let threshold = self.tolerance.certain_threshold();
         let was_ready = path.is_ready();
         let measurements = self.live.measurements();
-        let done = path.work(&mut self.live, threshold, entries_max, &self.unwanted);
+        let done = path.work(&mut self.live, goal, entries_max, &self.unwanted);
         if self.live.measurements() != measurements {
             // Every `x` that a path tries is measured.
             self.solved = None;
+            self.updates.is_refined = done.0.end == LiveEnd::Settled;
         }
         if path.is_ready() && !was_ready {
             // Two factors of one matrix would be one too many.
@@ -373,6 +402,7 @@ impl LiveEngine {
         };
         self.iteration.abandon();
         (self.norm_at_most, self.max_at_most) = (f64::INFINITY, f64::INFINITY);
+        self.updates.is_refined = false;
         self.solved = None;
         let (done, norm) =
             relaxation::work(&mut self.live, &relaxation_proof, &self.tolerance, entries_max);
@@ -484,10 +514,10 @@ impl LiveEngine {
         }
         let row_max = self.row_max();
         let proven = self.proof.overall(&mut self.live, row_max);
-        if proven.kind != BoundKind::None {
-            return proven;
+        match self.is_settled() || proven.kind == BoundKind::None {
+            true => StatedBound::most_useful(proven, || self.estimated(self.live.x_max())),
+            false => proven,
         }
-        self.estimated(self.live.x_max())
     }
 
     /// The estimate for something that is `size`: that of a solve of this very version, or by how `x` has gone. O(n),
@@ -590,7 +620,11 @@ impl LiveEngine {
         let path = self.path.as_ref().map_or(0, Path::memory_bytes);
         let engines = self.iteration.memory_bytes() + path + self.anew.memory_bytes();
         let since = self.pending.as_ref().map_or(0, |pending| pending.since.memory_bytes());
-        self.live.memory_bytes() + self.proof.memory_bytes() + engines + since
+        self.live.memory_bytes()
+            + self.proof.memory_bytes()
+            + self.updates.memory_bytes()
+            + engines
+            + since
     }
 }
 

@@ -1,8 +1,12 @@
 //! What rounding can have done to a measured residual. Owns the bounds row by row; what follows from them
 //! for the error of `x` is the proof's.
 
+use crate::solver::error_free;
 use crate::solver::kernel::fold_chunks;
 use crate::solver::live::state::LiveSystem;
+
+/// A backward stable solve leaves residuals of at most this many times the rounding error of computing them.
+const STABLE_SLACKS: f64 = 8.0;
 
 /// At least what rounding of `b − A x` can come to in a row of so many products that sum up to `size` in
 /// magnitude, `b` included.
@@ -38,7 +42,23 @@ impl LiveSystem {
         slacks
     }
 
-    /// The same for one row. O(entries of the row).
+    /// Whether the current `x`, given as a copy and just measured, has a componentwise backward error near the unit
+    /// roundoff. O(nnz + n).
+    pub(super) fn is_backward_stable(&self, x: &[f64]) -> bool {
+        let slacks = self.measurement_slacks(x);
+        self.nodes.iter().zip(slacks).all(|(node, slack)| node.r.abs() <= STABLE_SLACKS * slack)
+    }
+
+    /// Computes `b − A x` in twice the working precision. O(nnz + n).
+    pub(super) fn accurate_residual(&self, x: &[f64]) -> Vec<f64> {
+        let of_row = |(row, b): (usize, &f64)| {
+            let terms = self.matrix.row(row).map(|(col, value)| (value, x[col as usize]));
+            error_free::subtract_products(*b, terms)
+        };
+        self.rhs().iter().enumerate().map(of_row).collect()
+    }
+
+    /// The rounding error of measuring one row. O(entries of the row).
     fn measurement_slack(&self, row: usize) -> f64 {
         let (mut terms, mut size) = (0, self.rhs()[row].abs());
         for (col, value) in self.matrix.row(row) {

@@ -6,6 +6,7 @@
 //! refinement shows that it is not accurate, LU with partial pivoting takes over. Factorisations run on
 //! one thread: faer's parallel products split by thread count, which would change the last bits.
 
+mod condition;
 mod dependence;
 mod factor;
 mod refinement;
@@ -72,8 +73,6 @@ pub(crate) struct Direct {
     shaking: Shaking,
     /// By which part of itself some `x` changes when the entries of `A` are rounded; none before the factor was asked.
     worst_sensitivity: Option<f64>,
-    /// The same for the present `x`.
-    sensitivity: f64,
     pins: Option<Vec<Pin>>,
     is_symmetric: bool,
     is_taken_as_regular: bool,
@@ -126,7 +125,6 @@ impl Direct {
             has_solved: false,
             shaking: Shaking::Never,
             worst_sensitivity: None,
-            sensitivity: 0.0,
             pins: None,
             is_symmetric: shape != Shape::General,
             is_taken_as_regular: false,
@@ -395,6 +393,10 @@ impl Direct {
         if self.refinement.is_over {
             self.refinement = Refinement::BEGIN;
         }
+        if self.refinement.is_at_start() && iterate.x.iter().any(|x| *x != 0.0) {
+            // The rounding errors of an ordinary residual would look like a failure to converge.
+            residual::measure_accurately(problem, iterate);
+        }
         self.has_solved = true;
         let kept = iterate.clone();
         let correction = refinement::correct(|r| factor.solve(r), problem, iterate);
@@ -434,10 +436,6 @@ impl Direct {
             self.phase = Phase::Factored(factor);
             return Advance::Iterated(work);
         }
-        self.sensitivity = match self.is_vague() {
-            true => dependence::sensitivity(problem, &factor, &iterate.x),
-            false => 0.0,
-        };
         self.phase = Phase::Factored(factor);
         if iterate.norm <= problem.threshold {
             return Advance::Iterated(work);
@@ -452,7 +450,7 @@ impl Direct {
     /// of the matrix itself shows little but the direction of its smallest pivot.
     fn shake(&mut self, work: Work) -> Advance {
         if self.shaking != Shaking::Never {
-            let evidence = "a pivot of LU vanished".to_owned();
+            let evidence = "and a pivot of LU vanished".to_owned();
             return Advance::Failed(StopReason::Singular { evidence });
         }
         self.shaking = Shaking::Now;
@@ -486,7 +484,7 @@ impl Direct {
 
     fn singular(&mut self, pins: Vec<Pin>) -> Advance {
         self.pins = Some(pins);
-        let evidence = "rows follow from others, but for rounding".to_owned();
+        let evidence = "and its rows are linearly dependent".to_owned();
         Advance::Failed(StopReason::Singular { evidence })
     }
 
@@ -495,14 +493,19 @@ impl Direct {
         self.pins.take()
     }
 
-    /// By which part of itself `x` changes when the entries of `A` are rounded, where that is worth a word.
-    pub fn sensitivity(&self) -> f64 {
-        self.sensitivity
-    }
-
-    /// Whether `A` is nearly singular, but not as nearly as rounding of its entries could make it.
-    pub fn is_vague(&self) -> bool {
-        self.worst_sensitivity.is_some_and(|sensitivity| sensitivity >= dependence::SUSPICIOUS)
+    /// Estimates the relative change of `x` that rounding the entries of `A` and `b` can cause: the unit roundoff times
+    /// Skeel's condition number. Costs about ten solves. Returns 0 at no cost if `A` is well conditioned.
+    pub fn sensitivity(&self, problem: &Problem, x: &[f64]) -> f64 {
+        let is_in_doubt = self.worst_sensitivity.is_some_and(|it| it >= dependence::SUSPICIOUS);
+        match &self.phase {
+            Phase::Factored(factor) if is_in_doubt => {
+                f64::EPSILON / 2.0 * condition::skeel(problem, factor, x)
+            }
+            Phase::Factored(_)
+            | Phase::Unordered
+            | Phase::Symmetric { .. }
+            | Phase::General { .. } => 0.0,
+        }
     }
 
     /// Takes `A` for regular, however near to a singular matrix it is.
@@ -518,6 +521,11 @@ impl Direct {
     /// Whether `x` is as good as the factor can make it.
     pub fn has_refined(&self) -> bool {
         self.has_solved && self.refinement.is_over
+    }
+
+    /// Whether refinement has converged, so that `x` is accurate to its last digits.
+    pub fn has_converged(&self) -> bool {
+        self.refinement.has_converged()
     }
 
     /// See [`Method::restart`](super::Method::restart).

@@ -302,6 +302,13 @@ pub(crate) fn direct_flops_max(analysis: &Analysis) -> f64 {
     (DENSE_ADVANTAGE * iterations * iteration_flops).max(DIRECT_FLOPS_FREE)
 }
 
+/// What a factorization may cost after an iterative method has stalled: as much time as the default limit of iterations.
+pub(crate) fn fallback_flops_max(analysis: &Analysis) -> f64 {
+    let iterations = SolveOptions::default().iterations_max as f64;
+    let iteration_flops = 8.0 * analysis.nonzeros as f64;
+    (DENSE_ADVANTAGE * iterations * iteration_flops).max(direct_flops_max(analysis))
+}
+
 /// Moves the candidates that take the preconditioner asked for to the front, with it.
 fn prefer(all: &mut [Candidate], asked: PreconditionerName, analysis: &Analysis) {
     let divides = asked != PreconditionerName::None;

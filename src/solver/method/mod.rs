@@ -89,6 +89,13 @@ impl Method {
         }
     }
 
+    /// Tells a factorization not to look for a null space.
+    pub fn take_as_regular(&mut self) {
+        if let Self::Direct(method) = self {
+            method.take_as_regular();
+        }
+    }
+
     /// One set-up or one iteration.
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Advance {
         match self {
@@ -164,6 +171,11 @@ impl Method {
     /// Whether another step makes `x` better at next to no cost, whatever tolerance is met.
     pub fn is_refining(&self) -> bool {
         matches!(self, Self::Direct(method) if method.is_refining())
+    }
+
+    /// Whether a factorization has refined `x` to its last digits.
+    pub fn has_refined_fully(&self) -> bool {
+        matches!(self, Self::Direct(method) if method.has_converged())
     }
 
     /// Brings `x` and `r` up to date where the method holds them back.

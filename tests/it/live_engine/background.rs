@@ -246,7 +246,7 @@ fn a_witness_that_comes_home_is_one_of_the_matrix_as_it_is() {
     for (changed, holds) in [(0, true), (3, true), (n, true), (3, false)] {
         let mut model = Model::of(&system);
         let mut draws = Draws::seeded(32);
-        let mut live = of_method(system.clone(), MethodName::Hybrid);
+        let mut live = relaxable(system.clone());
         let job = live.detach(EngineName::Relaxation).expect("weak dominance needs a search");
         change_values(&mut live, &mut model, &mut draws, changed);
         if !holds {

@@ -205,7 +205,7 @@ fn nothing_is_claimed_where_more_entries_have_changed_than_are_remembered() {
 fn relaxation_that_does_not_settle_leaves_no_version_solved() {
     let system = gallery::poisson_2d(30, 3).unwrap();
     let mut history = History::of(&system);
-    let mut live = solved(system, SolveOptions::default());
+    let mut live = relaxable(system);
     settle_by(&mut live, EngineName::Relaxation, 1_000);
     let version = history.settled(&live);
     assert_eq!(version, Some(0));

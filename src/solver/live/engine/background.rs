@@ -102,6 +102,7 @@ impl LiveEngine {
         let pending = self.pending.take().filter(|pending| pending.engine == set_up.engine);
         let Pending { version, since, .. } = pending.expect("what is taken over was given out");
         let mut done = self.take_over_parts(set_up.parts, since);
+        self.watch_progress(&done);
         if let LiveEnd::Prepared(preparation) = &mut done.end {
             preparation.description += &match self.version - version {
                 0 => "; in the background".to_owned(),

@@ -54,6 +54,7 @@ impl LiveEngine {
             Correction::Restart | Correction::OtherMethod => self.begin_anew(),
         }
         self.anew.forget();
+        self.updates.is_refined = false;
         self.live.measure();
         self.live.take_surprise();
         self.note_norm(self.live.residual_norm());

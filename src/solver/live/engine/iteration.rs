@@ -191,6 +191,16 @@ impl Iteration {
         self.run.is_some()
     }
 
+    /// Whether no update has arrived since the current run began, or no run is under way.
+    pub fn has_run_without_changes(&self) -> bool {
+        !self.run.as_ref().is_some_and(IterationRun::has_changed)
+    }
+
+    /// The residual norm that the current run has reached; infinite without a run.
+    pub fn run_norm(&self) -> f64 {
+        self.run.as_ref().map_or(f64::INFINITY, IterationRun::norm)
+    }
+
     /// Gives a run up; what it has reached is lost.
     pub fn abandon(&mut self) {
         if self.run.take().is_some() {
@@ -448,7 +458,9 @@ impl Iteration {
     ) -> Option<LiveEnd> {
         let run = self.run.as_mut().expect("begun before");
         let target = run.target(aim);
-        if run.norm() <= target {
+        // A factorization refines to the last digit, so that its result is backward stable.
+        let is_refining = matches!(&self.method, Method::Direct(direct) if !direct.has_refined());
+        if run.norm() <= target && !is_refining {
             return self.arrive(live, aim, work, ended);
         }
         if self.iterations_since >= self.choice.options.iterations_max {
@@ -462,6 +474,8 @@ impl Iteration {
         let problem = problem(live, start.rhs(), target, limits, self.iteration);
         let problem = Problem { corrections: start.corrections(), ..problem };
         let was_set_up = self.method.is_set_up();
+        // Diagnosing a singular matrix is left to a solve from scratch.
+        self.method.take_as_regular();
         match self.method.step(&problem, &mut course.iterate) {
             Advance::Prepared(preparation) => {
                 *work += preparation.work;

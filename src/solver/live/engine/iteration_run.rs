@@ -51,6 +51,8 @@ pub(super) struct RunEnd {
     pub has_changed: bool,
     /// Whether the run's `x` was taken over.
     pub is_better: bool,
+    /// Whether that `x` was refined to its last digits for the current system.
+    pub is_refined: bool,
     /// That the `x` taken over solves the system of the start, where that is certain.
     pub settles: Option<Settlement>,
 }
@@ -86,6 +88,10 @@ impl IterationRun {
         self.has_changed = true;
     }
 
+    pub fn has_changed(&self) -> bool {
+        self.has_changed
+    }
+
     pub fn entry_changed(&mut self, change: &EntryChange) {
         self.start.entry_changed(change);
     }
@@ -115,7 +121,9 @@ impl IterationRun {
     /// Hands `x` over if its residual, measured against the system as it is now, is smaller than that
     /// of the `x` that is kept. One product, two if it is not; one pass over `A` more where the system
     /// has changed and `x` solves that of the start.
-    pub fn end_run(self, live: &mut LiveSystem) -> RunEnd {
+    ///
+    /// An `x` that `is_refined` for the current system is always taken: at the rounding floor, norms are noise.
+    pub fn end_run(self, live: &mut LiveSystem, is_refined: bool) -> RunEnd {
         let norm_before = live.residual_norm();
         let Course { iterate, iterations, peak, .. } = self.course;
         let fall = self.norm_at_start / iterate.norm;
@@ -126,6 +134,7 @@ impl IterationRun {
             iterations,
             has_changed: self.has_changed,
             is_better: false,
+            is_refined: false,
             settles: None,
         };
         let kept = live.copy_x();
@@ -136,7 +145,8 @@ impl IterationRun {
         if !self.has_changed {
             live.note_run_end(&iterate, Loss { peak, iterations });
         }
-        run_end.is_better = run_end.norm < norm_before;
+        run_end.is_refined = is_refined && !self.has_changed;
+        run_end.is_better = run_end.is_refined || run_end.norm < norm_before;
         if !run_end.is_better {
             live.write_x(&kept);
             run_end.norm = live.residual_norm();

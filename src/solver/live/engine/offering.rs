@@ -21,8 +21,7 @@ impl LiveEngine {
     /// settled, but for what is worth setting up meanwhile, and where nothing can settle it.
     pub fn offers(&self) -> Vec<Offer> {
         let is_settled = self.is_settled();
-        let is_left_to_a_new_solve = self.settled_anew().is_some();
-        if is_left_to_a_new_solve || (is_settled && self.tolerance.norm() == 0.0) {
+        if self.is_left_to_new_solve() || (is_settled && self.tolerance.norm() == 0.0) {
             return vec![];
         }
         EngineName::ALL.into_iter().filter_map(|engine| self.offer(engine, is_settled)).collect()
@@ -38,7 +37,7 @@ impl LiveEngine {
     }
 
     fn offer_relaxation(&self, is_settled: bool) -> Option<Offer> {
-        if self.relaxation_failed || !self.relaxation_is_allowed() {
+        if self.relaxation_failed || !self.relaxation_is_allowed() || self.needs_refinement() {
             return None;
         }
         let set_up = match self.proof.holds() {
@@ -88,7 +87,8 @@ impl LiveEngine {
     }
 
     fn offer_iteration(&self, is_settled: bool) -> Option<Offer> {
-        if is_settled || self.iteration.stop().is_some() {
+        let cannot_refine = self.needs_refinement() && !self.iteration.is_direct();
+        if is_settled || cannot_refine || self.iteration.stop().is_some() {
             return None;
         }
         let norm = self.look().norm.max(self.tolerance.rows_norm(0.0)).min(f64::MAX);

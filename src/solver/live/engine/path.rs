@@ -39,6 +39,15 @@ enum PathStage {
     },
 }
 
+/// The accuracy that a solve with the factorization has to reach.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PathGoal {
+    /// The residual norm that settles the system.
+    pub threshold: f64,
+    /// Whether the pending updates are so small that they need extra-precise refinement.
+    pub is_near_floor: bool,
+}
+
 /// The path engine of a live system, or what became of it.
 #[derive(Debug)]
 pub(super) struct Path {
@@ -148,7 +157,7 @@ impl Path {
     pub fn work(
         &mut self,
         live: &mut LiveSystem,
-        threshold: f64,
+        goal: PathGoal,
         entries_max: u64,
         unwanted: &AtomicBool,
     ) -> (LiveWork, Option<f64>) {
@@ -158,7 +167,7 @@ impl Path {
             return (self.install(built, None), None);
         }
         let solved = match &mut self.stage {
-            PathStage::Ready(ready) => Self::solve(ready, live, threshold, entries_max),
+            PathStage::Ready(ready) => Self::solve(ready, live, goal, entries_max),
             PathStage::Refused { .. } | PathStage::Planned(_) | PathStage::Unplanned => {
                 let evidence = "an attempt was refused".to_owned();
                 let end = LiveEnd::Failed(LiveStop::NoPath { evidence });
@@ -200,12 +209,12 @@ impl Path {
     fn solve(
         ready: &mut Ready,
         live: &mut LiveSystem,
-        threshold: f64,
+        goal: PathGoal,
         entries_max: u64,
     ) -> Result<Solved, LiveStop> {
         match ready.catch_up(live, entries_max) {
             Caught::All(work) => {
-                let (done, norm) = ready.settle(live, threshold, work)?;
+                let (done, norm) = ready.settle(live, goal, work)?;
                 Ok(Solved::Kept(done, norm))
             }
             Caught::Some(work) => Ok(Solved::Kept(LiveWork { work, end: LiveEnd::Paused }, None)),

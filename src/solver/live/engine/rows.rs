@@ -161,9 +161,12 @@ impl LiveEngine {
         f64::EPSILON * self.rows.norm_max * self.live.x_max_at_least()
     }
 
-    /// Sets thresholds by the smallest row as it is now. O(1), O(n) where they move.
+    /// Sets thresholds by the smallest row and the update limit as they are now. O(1), O(n) where they move.
     pub(super) fn follow_cap(&mut self) {
-        if self.tolerance.follow_cap(self.row_cap()) {
+        let (limit, reachable) = (self.updates.limit(), self.reachable_limit());
+        if self.tolerance.follow_cap(self.row_cap())
+            | self.tolerance.follow_update_limit(limit, reachable)
+        {
             let threshold = self.tolerance.row_threshold();
             self.live.set_threshold(threshold).expect("a row threshold is positive and normal");
         }

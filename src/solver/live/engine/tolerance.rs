@@ -9,6 +9,9 @@ const HELD_PART: f64 = 0.9;
 /// `‖b‖₂` may grow by this factor before thresholds are loosened.
 const GROWTH_MAX: f64 = 1.5;
 
+/// The update limit may grow by this factor before thresholds are loosened, which costs O(n).
+const UPDATE_GROWTH_MAX: f64 = 16.0;
+
 /// `‖b‖₂²` is summed up afresh when rounding may have cost more than this part of it.
 const LOSS_MAX: f64 = 1e-6;
 
@@ -28,6 +31,8 @@ pub(super) struct Tolerance {
     norm_at_setting: f64,
     /// The largest residual that solves every row by its own scale.
     cap: f64,
+    /// The largest residual that resolves the pending updates; infinite if they impose no threshold.
+    update_cap: f64,
     /// Whether the last norm was small enough while one row was not solved. Norms must then stay below the cap, too.
     is_strict: bool,
     /// The largest entry of the last residual whose norm was small enough, in parts of that; 0 before one was looked at.
@@ -43,6 +48,7 @@ impl Tolerance {
             loss: 0.0,
             norm_at_setting: 0.0,
             cap: f64::INFINITY,
+            update_cap: f64::INFINITY,
             is_strict: false,
             peak: 0.0,
         };
@@ -85,9 +91,21 @@ impl Tolerance {
         self.row_threshold() != before
     }
 
+    /// Follows the update limit, unless it is too close to `reachable` to serve as a threshold. Returns whether the row
+    /// threshold has changed.
+    pub fn follow_update_limit(&mut self, limit: f64, reachable: f64) -> bool {
+        let before = self.row_threshold();
+        if limit < 2.0 * reachable {
+            self.update_cap = f64::INFINITY;
+        } else if !(reachable.max(limit / UPDATE_GROWTH_MAX)..=limit).contains(&self.update_cap) {
+            self.update_cap = limit / 2.0;
+        }
+        self.row_threshold() != before
+    }
+
     /// A residual that solves every row, until the next is taken in.
     pub fn cap(&self) -> f64 {
-        HELD_PART * self.cap
+        (HELD_PART * self.cap).min(self.update_cap)
     }
 
     /// Takes in a residual by its norm and its largest entry. Norms have to be within the cap as well where one is small
@@ -130,10 +148,11 @@ impl Tolerance {
     /// The residual norm that is certain to be small enough whatever rounding did to `‖b‖₂`.
     pub fn certain_threshold(&self) -> f64 {
         let threshold = self.norm_threshold();
-        if self.is_strict { threshold.min(self.cap()) } else { threshold }
+        if self.is_strict { threshold.min(self.cap()) } else { threshold.min(self.update_cap) }
     }
 
-    fn norm_threshold(&self) -> f64 {
+    /// The residual norm that is certain to meet the tolerance relative to `‖b‖₂`.
+    pub fn norm_threshold(&self) -> f64 {
         self.threshold() * (1.0 - LOSS_MAX)
     }
 

@@ -202,6 +202,7 @@ mod tests {
             iterations,
             has_changed: false,
             is_better: true,
+            is_refined: false,
             settles: None,
         }
     }

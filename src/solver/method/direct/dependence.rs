@@ -91,22 +91,6 @@ fn found(problem: &Problem, factor: &Factor, is_symmetric: bool) -> Dependence {
     }
 }
 
-/// A probe meets at least this part of the most that rounding can do, but for bad luck.
-const MET: f64 = 0.1;
-
-/// By which part of itself `x` may change when each entry of `A` is rounded. One solve.
-///
-/// Source: Skeel 1979: `‖|A⁻¹| |A| |x|‖∞ / ‖x‖∞`, by a probe.
-pub(super) fn sensitivity(problem: &Problem, factor: &Factor, x: &[f64]) -> f64 {
-    let size = |row| -> f64 {
-        problem.rows.entries(row).map(|(col, value)| (value * x[col as usize]).abs()).sum()
-    };
-    let mut moved: Vec<f64> =
-        (0..x.len()).map(size).zip(probe(x.len())).map(|(s, p)| s * p).collect();
-    factor.solve(&mut moved);
-    f64::EPSILON / MET * kernel::max_abs(&moved) / kernel::max_abs(x).max(f64::MIN_POSITIVE)
-}
-
 /// The values, each moved by a part of itself of its own.
 pub(super) fn shaken(values: &[f64]) -> Vec<f64> {
     values.iter().zip(draws()).map(|(value, draw)| value * (1.0 + SHAKE * draw)).collect()

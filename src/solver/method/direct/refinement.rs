@@ -31,11 +31,17 @@ pub(super) struct Refinement {
 impl Refinement {
     pub const BEGIN: Self = Self { correction: None, contraction: 0.0, is_over: false };
 
+    /// Whether no correction has been made yet.
+    pub fn is_at_start(&self) -> bool {
+        self.correction.is_none()
+    }
+
     /// Takes in a correction of an `x` that is now `size` at most.
     pub fn follow(&mut self, correction: f64, size: f64) {
         if let Some(last) = self.correction {
             let contraction = match correction / last {
-                _ if correction == 0.0 => 0.0,
+                // A correction below the last digit only measures how `x` was rounded.
+                _ if correction <= DIGITS * size => 0.0,
                 shrunk if shrunk.is_nan() => f64::INFINITY,
                 shrunk => shrunk,
             };
@@ -120,6 +126,11 @@ mod tests {
         assert!(!course(&[1.0, 1e-4]).is_over);
         assert!(course(&[1.0, 1e-4, 1e-8, 1e-12]).has_converged());
         assert!(course(&[1.0, 1e-12]).error(1.0).unwrap() < 1e-14);
+    }
+
+    #[test]
+    fn a_solution_that_is_already_correctly_rounded_has_converged() {
+        assert!(course(&[1e-16, 1e-16]).error(1.0).unwrap() < 1e-14);
     }
 
     #[test]

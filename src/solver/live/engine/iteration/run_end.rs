@@ -21,7 +21,7 @@ impl Iteration {
     ) -> Option<LiveEnd> {
         let run_end = self.end_run(live, aim, work);
         *ended = Some(run_end.after(*ended));
-        if run_end.norm <= aim.threshold {
+        if self.has_settled(&run_end, aim) {
             self.wear.arrived(&run_end);
             self.iterations_since = 0;
             return Some(LiveEnd::Settled);
@@ -43,6 +43,11 @@ impl Iteration {
         }
     }
 
+    /// Whether the method has done all it can. A factorization has once its refinement has converged.
+    fn has_settled(&self, run_end: &RunEnd, aim: Aim) -> bool {
+        if self.is_direct() { run_end.is_refined } else { run_end.norm <= aim.threshold }
+    }
+
     pub(super) fn end_run(&mut self, live: &mut LiveSystem, aim: Aim, work: &mut Work) -> RunEnd {
         let mut run = self.run.take().expect("a run that ends has begun");
         let limits = (&self.choice.options, &self.unwanted);
@@ -51,8 +56,9 @@ impl Iteration {
         let problem = Problem { corrections: start.corrections(), ..problem };
         self.method.settle(&problem, &mut course.iterate);
         let product = problem.product_work() + problem.vector_work(4);
+        let is_refined = self.method.has_refined_fully();
         self.method.restart();
-        let run_end = run.end_run(live);
+        let run_end = run.end_run(live, is_refined);
         *work += product;
         if !run_end.is_better || run_end.settles.is_some() {
             *work += product;
@@ -71,7 +77,7 @@ impl Iteration {
     ) -> Option<LiveEnd> {
         let run_end = self.end_run(live, aim, work);
         *ended = Some(run_end.after(*ended));
-        if run_end.norm <= aim.threshold {
+        if self.has_settled(&run_end, aim) {
             self.iterations_since = 0;
             return Some(LiveEnd::Settled);
         }

@@ -1,7 +1,8 @@
 //! A path that is set up: works in what waits along its paths, solves, and measures what came of it.
 
 use super::build::FLOPS_PER_ENTRY;
-use super::{prepared, touching};
+use super::{PathGoal, prepared, touching};
+use crate::solver::kernel;
 use crate::solver::live::engine::report::{LiveEnd, LiveStop, LiveWork};
 use crate::solver::live::engine::since::Since;
 use crate::solver::live::state::LiveSystem;
@@ -14,8 +15,8 @@ const CHANGE_PASSES: f64 = 4.0;
 /// A factor that has lost so many digits is made anew.
 const WEAR_MAX: f64 = 1e-7;
 
-/// Corrections by what is left, in one call.
-const CORRECTIONS_MAX: u32 = 4;
+/// Steps of refinement in one call.
+const CORRECTIONS_MAX: u32 = 6;
 
 /// A factor and what has changed since it was last true.
 #[derive(Debug)]
@@ -90,45 +91,41 @@ impl Ready {
         Caught::All(touching(touched))
     }
 
-    /// Takes `x` over, measures it and corrects it until it is settled.
+    /// Solves, and refines `x` until it is backward stable and meets the goal, or is accurate to its last digits.
     pub fn settle(
         &mut self,
         live: &mut LiveSystem,
-        threshold: f64,
+        goal: PathGoal,
         mut work: Work,
     ) -> Result<(LiveWork, Option<f64>), LiveStop> {
-        let measured = live.matrix().nonzeros() as u64 + 4 * live.order() as u64;
-        let kept = live.copy_x();
+        let measured = 2 * live.matrix().nonzeros() as u64 + 4 * live.order() as u64;
+        let (before, norm_before) = (live.copy_x(), live.residual_norm());
         let mut x = vec![0.0; live.order()];
-        let mut best = f64::INFINITY;
         work += touching(self.forecast.entries + measured);
-        if self.engine.solution(&mut x).is_ok() && live.replace_x(&x).is_ok() {
-            best = live.residual_norm();
-        }
-        for _ in 0..CORRECTIONS_MAX {
-            if best <= threshold || !best.is_finite() {
-                break;
+        let is_finite = self.engine.solution(&mut x).is_ok() && live.replace_x(&x).is_ok();
+        let is_accurate = |live: &LiveSystem, x: &[f64]| {
+            live.residual_norm() <= goal.threshold && live.is_backward_stable(x)
+        };
+        let mut is_done = is_finite && !goal.is_near_floor && is_accurate(live, &x);
+        if is_finite && !is_done {
+            // Incremental updates of b leave rounding errors in the forward solve. Start the next solve without them.
+            self.engine.replace_rhs(live.rhs()).expect("the system keeps its order");
+            for _ in 0..CORRECTIONS_MAX {
+                work += touching(2 * self.forecast.entries + 2 * measured);
+                let Some(correction) = self.refine(live, &mut x) else { break };
+                is_done = is_accurate(live, &x) || correction <= f64::EPSILON * kernel::max_abs(&x);
+                if is_done {
+                    break;
+                }
             }
-            let mut correction = live.copy_residual();
-            work += touching(2 * self.forecast.entries + measured);
-            if self.engine.correct(&mut correction).is_err() {
-                break;
-            }
-            let corrected: Vec<f64> = x.iter().zip(&correction).map(|(x, c)| x + c).collect();
-            if live.replace_x(&corrected).is_err() || live.residual_norm() > 0.5 * best {
-                break;
-            }
-            x = corrected;
-            best = live.residual_norm();
         }
         let reached = live.residual_norm();
-        if reached <= threshold {
+        if is_done {
             self.has_served = true;
             return Ok((LiveWork { work, end: LiveEnd::Settled }, Some(reached)));
         }
-        live.write_x(&kept);
-        if best < live.residual_norm() {
-            live.write_x(&x);
+        if reached > norm_before || reached.is_nan() {
+            live.write_x(&before);
         }
         let left = Some(live.residual_norm());
         if self.engine.wear() > 0.0 {
@@ -137,7 +134,18 @@ impl Ready {
             let description = "the factor has worn: the path is to be factorised anew";
             return Ok((prepared(description.to_owned(), work), left));
         }
-        let evidence = format!("it leaves a residual of {reached:.3e}, above {threshold:.3e}");
+        let evidence =
+            format!("refinement does not converge, and leaves a residual of {reached:.3e}");
         Err(LiveStop::NoPath { evidence })
+    }
+
+    /// Makes one step of refinement with an extra-precise residual. Returns the size of the correction, or `None` if it
+    /// is not finite.
+    fn refine(&mut self, live: &mut LiveSystem, x: &mut [f64]) -> Option<f64> {
+        let mut correction = live.accurate_residual(x);
+        self.engine.correct(&mut correction).ok()?;
+        kernel::add_scaled(x, 1.0, &correction);
+        live.replace_x(x).ok()?;
+        Some(kernel::max_abs(&correction))
     }
 }
