@@ -111,6 +111,7 @@ class _Reading:
     residual_norm: float
     error_bound: float
     error_bound_kind: str
+    rounding_limited: bool
     undetermined: tuple[Undetermined, ...]
 
 
@@ -261,6 +262,11 @@ class Live:
         return self._read().error_bound_kind
 
     @property
+    def rounding_limited(self) -> bool:
+        """Whether rounding errors keep the residual above the tolerance; :attr:`x` has the best attainable accuracy."""
+        return self._read().rounding_limited
+
+    @property
     def undetermined(self) -> tuple[Undetermined, ...]:
         """What a singular matrix leaves open, such as the level of an island: :attr:`x` is then one of many."""
         return self._read().undetermined
@@ -396,6 +402,7 @@ class Live:
             residual_norm=float(told["weir-residual-norm"]),
             error_bound=float(told.get("weir-error-bound", "inf")),
             error_bound_kind=told.get("weir-error-bound-kind", "none"),
+            rounding_limited="weir-rounding-limited" in told,
             undetermined=undetermined,
         )
 
@@ -446,6 +453,7 @@ def live(
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
     tolerance: float = 1e-8,
+    update_tolerance: float = 1e-6,
     max_iterations: int | None = None,
     restart: int | None = None,
     damping: float | None = None,
@@ -458,6 +466,13 @@ def live(
 
     Where a part of the system has no solution, such as an island of a grid whose loads are not in balance, reading `x`
     raises a :class:`SolveError`. That has an `x` of its own, with the parts that are solved.
+
+    Parameters
+    ----------
+    update_tolerance : float, optional
+        After an update, the residual of each row is at most this fraction of the update's mean absolute change, or at
+        the rounding floor. This keeps time stepping from losing small increments. 0 disables the criterion: updates are
+        then cheaper, and those below ``tolerance * norm(b)`` do not move `x`.
 
     Returns
     -------
@@ -478,7 +493,7 @@ def live(
     """
     refuse_others(others)
     options = options_of(method, preconditioner, tolerance, max_iterations, None, restart, damping, memory_max)
-    return open_live(_server.current(), A, b, options)
+    return open_live(_server.current(), A, b, options | {"update_tolerance": float(update_tolerance)})
 
 
 def open_live(server: Server, A: Any, b: Any, options: dict[str, Any]) -> Live:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -14,12 +16,19 @@ from weir._live import open_live
 from weir._solve import solve_once
 from weir._systems import Array, Vector, compressed_of, floats_of
 
-TOLERANCE = 1e-12
-"""What stands in for a factorisation has to be about as exact as one."""
+DIRECT = {"method": "direct", "tolerance": 1e-14, "memory_bytes_max": 1 << 50}
+"""The only memory limit is the server's. At a tolerance this close to the rounding floor, a live system solves every
+`b` from scratch with its stored factorization. A result therefore does not depend on earlier calls."""
+
+ITERATIVE = DIRECT | {"method": "hybrid"}
+"""The options for a matrix whose factorization does not fit in memory."""
 
 
 def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = True) -> Any:
     """Solve ``A x = b`` in place of :func:`scipy.sparse.linalg.spsolve`.
+
+    Uses a sparse direct factorization with iterative refinement. If the factorization does not fit in memory, it warns
+    and uses an iterative method. It is thread-safe. :func:`weir.solve` picks the fastest method instead.
 
     Parameters
     ----------
@@ -48,18 +57,18 @@ def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = T
         raise InvalidSystem(detail, "invalid_system")
     dtype = np.float32 if _is_single(A) and _is_single(b) else np.float64
     if columns.ndim == 1 or columns.shape[1] == 1:
-        x = _as_good_as_it_gets(lambda: solve_once(_server.current(), matrix, columns.ravel(), _options()).x)
+        x = _direct_if_it_fits(lambda options: solve_once(_server.current(), matrix, columns.ravel(), options).x)
         return x.astype(dtype, copy=False)
     x = factorized(matrix)(columns).astype(dtype, copy=False)
     if not is_sparse:
         return x
-    # What the tolerance leaves open need not be stored.
-    x[np.abs(x) <= TOLERANCE * np.abs(x).max(axis=0, initial=0)] = 0
     return A.__class__(x) if sparse.issparse(A) and A.format in ("csr", "csc") else sparse.csc_array(x)
 
 
 def factorized(A: Any) -> Callable[[Any], Array]:
     """Prepare to solve ``A x = b`` for one `b` after the other, in place of :func:`scipy.sparse.linalg.factorized`.
+
+    Uses the same factorization as :func:`spsolve`, computed once. Threads may share the returned function.
 
     Returns
     -------
@@ -73,13 +82,22 @@ def factorized(A: Any) -> Callable[[Any], Array]:
     >>> solve([1, 2]).round(3)
     array([0.091, 0.636])
     """
-    matrix = compressed_of(A)
+    matrix = compressed_of(A).copy()
     rows = matrix.shape[0]
-    system = open_live(_server.current(), matrix, np.zeros(rows), _options())
+    lock, current = threading.Lock(), DIRECT
+    system = open_live(_server.current(), matrix, np.zeros(rows), current)
+
+    def solve_with(b: Vector, options: dict[str, Any]) -> Vector:
+        nonlocal system, current
+        if options is ITERATIVE and current is DIRECT:
+            system.close()
+            system, current = open_live(_server.current(), matrix, b, options), options
+        system.update(b=b)
+        return system.x
 
     def column(b: Vector) -> Vector:
-        system.update(b=b)
-        return _as_good_as_it_gets(lambda: system.x)
+        with lock:
+            return _direct_if_it_fits(partial(solve_with, b))
 
     def solve(b: Any) -> Array:
         columns = floats_of(b, "b")
@@ -92,20 +110,20 @@ def factorized(A: Any) -> Callable[[Any], Array]:
     return solve
 
 
-def _options() -> dict[str, Any]:
-    return {"tolerance": TOLERANCE}
-
-
 def _is_single(values: Any) -> bool:
     dtype = getattr(values, "dtype", None)
     return dtype is not None and dtype.kind == "f" and dtype.itemsize <= 4
 
 
-def _as_good_as_it_gets(solve: Callable[[], Vector]) -> Vector:
-    """SciPy's functions know no tolerance. An `x` that 64-bit numbers cannot better is an answer, with a warning."""
+def _direct_if_it_fits(solve: Callable[[dict[str, Any]], Vector], options: dict[str, Any] = DIRECT) -> Vector:
+    """Calls `solve` with the options of a direct solve, and again with those of an iterative one if memory is short."""
     try:
-        return solve()
+        return solve(options)
     except SolveError as error:
+        if error.reason == "memory_budget" and options is DIRECT:
+            warn(f"the factorization does not fit in memory, so an iterative method is used: {error.args[0]}")
+            return _direct_if_it_fits(solve, ITERATIVE)
+        # SciPy's functions have no tolerance: they return x however ill conditioned A is.
         if error.reason != "precision_limit" or error.x is None:
             raise
         warn(str(error.args[0]))

@@ -27,9 +27,6 @@ BoundKind = Literal["proven", "estimated", "none"]
 LINGER_MS = 5_000
 """So long a solve goes on when its token has ended, until the next one is shown."""
 
-TOLERANCE_OF_SCIPY = 1e-12
-"""What stands in for a factorisation has to be about as exact as one."""
-
 
 @dataclass(frozen=True)
 class Undetermined:
@@ -72,6 +69,8 @@ class Solution:
         So far every entry of `x` may be off; infinite where nothing is known.
     error_bound_kind : str
         ``"proven"`` with all rounding counted, ``"estimated"``, or ``"none"``.
+    rounding_limited : bool
+        Whether rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
     method, preconditioner : str
         What solved it.
     reasons : tuple of str
@@ -91,6 +90,7 @@ class Solution:
     relative_residual: float
     error_bound: float
     error_bound_kind: BoundKind
+    rounding_limited: bool
     method: str
     preconditioner: str
     reasons: tuple[str, ...]
@@ -336,6 +336,7 @@ class _Told:
             relative_residual=self.end["relative_residual"],
             error_bound=bound.get("absolute", math.inf),
             error_bound_kind=bound["kind"],
+            rounding_limited=state.get("rounding_limited", False),
             method=self.method,
             preconditioner=self.preconditioner,
             reasons=tuple(self.reasons),
