@@ -2,15 +2,15 @@
 factor of SuperLU and of PARDISO, and Krylov methods that start from the x before. All are given the same A and b in turns.
 
     pip install ./clients/python pypardiso
-    python benches/loop.py [NAME…]
+    python benches/loop.py [--update-tolerance FRACTION] [NAME…]
 
-Prints medians in milliseconds of wall time, and how many times as fast weir is as the best of the others.
+Linux only. Prints medians in milliseconds of CPU time, including that of weir's server, and how many times as fast weir is as the best of the others.
 """
 
 from __future__ import annotations
 
+import argparse
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -23,6 +23,7 @@ import scipy.sparse
 import scipy.sparse.linalg as linalg
 
 import weir
+from weir import _server
 from weir._binary import find_binary
 
 SCENARIOS = Path(__file__).parent.parent / "scenarios/systems"
@@ -112,9 +113,16 @@ def changed(matrix: scipy.sparse.csr_array, b: np.ndarray, what: str, count: int
     matrix.data[chance.choice(diagonal, count, replace=False)] *= 1 + 0.01 * chance.random(count)
 
 
-def race(name: str) -> None:
+def cpu_time() -> float:
+    """Seconds of CPU time used by this process and by the server that the package has started."""
+    # The clock ID that clock_getcpuclockid(3) returns for a process.
+    server_clock = ~_server.current().process_id() << 3 | 2
+    return time.process_time() + time.clock_gettime(server_clock)
+
+
+def race(name: str, options: dict[str, float]) -> None:
     matrix, b = system_of(name)
-    with weir.live(matrix, b, tolerance=TOLERANCE) as system:
+    with weir.live(matrix, b, tolerance=TOLERANCE, **options) as system:
         x = system.x
 
         def by_weir(matrix: scipy.sparse.csr_array, b: np.ndarray, matrix_changed: bool) -> np.ndarray:
@@ -146,10 +154,10 @@ def compare(name: str, what: str, count: int, contenders: dict, matrix: scipy.sp
             # Who is out of the race is not asked again.
             if step > 1 and min(took[contender]) > SLOW * min(map(min, took.values())):
                 continue
-            started = time.perf_counter()
+            started = cpu_time()
             try:
                 x = solve(matrix, b, what == "A")
-                took[contender].append(time.perf_counter() - started)
+                took[contender].append(cpu_time() - started)
                 is_solved = np.linalg.norm(b - matrix @ x) <= 10 * TOLERANCE * np.linalg.norm(b)
             except RuntimeError:
                 # An incomplete factor can be singular where the matrix is not.
@@ -164,6 +172,10 @@ def compare(name: str, what: str, count: int, contenders: dict, matrix: scipy.sp
 
 
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"systems to run, of {', '.join(SYSTEMS)}")
+    parser.add_argument("--update-tolerance", type=float, default=argparse.SUPPRESS, help="0 disables it")
+    options = vars(parser.parse_args())
     print("| system | changes | weir, ms | best other, ms | times as fast |\n|---|---|---|---|---|")
-    for chosen in sys.argv[1:] or SYSTEMS:
-        race(chosen)
+    for chosen in options.pop("names") or SYSTEMS:
+        race(chosen, options)
