@@ -1,0 +1,154 @@
+"""Solves one system through each interface of weir, and reports the results in one form."""
+
+import json
+import math
+import subprocess
+import tempfile
+import urllib.request
+import warnings
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import scipy.io
+import weir
+from scipy import sparse
+from weir import _server
+from weir._binary import find_binary
+
+PRODUCTS_MAX = 1_000_000
+"""The work budget for one version of a live system, in matrix-vector products."""
+
+FRAMES_MAX = 20_000
+"""The budget for the frames of one version. It catches loops that report no arithmetic."""
+
+
+@dataclass
+class Result:
+    """The outcome of one solve."""
+
+    verdict: str
+    """``converged``, or the code of the error."""
+    x: np.ndarray | None = None
+    bound: float = math.inf
+    bound_kind: str = "none"
+    warning: str | None = None
+    is_unique: bool = True
+    rounding_limited: bool = False
+    detail: str = ""
+    """The message that explains the verdict, if the interface gives one."""
+
+
+def result_of(verdict: str, detail: str, x: Any, document: dict[str, Any]) -> Result:
+    """Reads the accuracy fields that the CLI and the HTTP API share."""
+    bound = document["error_bound"]
+    absolute = bound.get("absolute")
+    return Result(
+        verdict,
+        np.asarray(x, float),
+        math.inf if absolute is None else absolute,
+        bound["kind"],
+        document.get("certainty"),
+        not document.get("undetermined"),
+        document.get("rounding_limited", False),
+        detail,
+    )
+
+
+def by_cli(A: Any, b: np.ndarray, **options: Any) -> Result:
+    with tempfile.TemporaryDirectory() as name:
+        matrix, vector, output = (Path(name, file) for file in ("A.npz", "b.npy", "x.mtx"))
+        sparse.save_npz(matrix, A, compressed=False)
+        np.save(vector, b)
+        flags = [f"--{name}={value}" for name, value in options.items()]
+        command = [find_binary(), "solve", matrix, vector, "--json", "--output", output, *flags]
+        report = json.loads(subprocess.run(command, capture_output=True, text=True).stdout)
+        return result_of(report["ended"], report["detail"], scipy.io.mmread(output).ravel(), report)
+
+
+def request(target: str, document: Any = None, method: str | None = None) -> bytes:
+    """Calls the HTTP API without the package's client."""
+    address = _server.current().address()
+    headers = {"content-type": "application/json"} | ({"authorization": f"Bearer {address.key}"} if address.key else {})
+    body = None if document is None else json.dumps(document).encode()
+    asked = urllib.request.Request(f"{_server.current().url}/api/v1/{target}", body, headers, method=method)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(asked) as response:
+        return response.read()
+
+
+def by_http(A: Any, b: np.ndarray, **options: Any) -> Result:
+    entries = sparse.coo_array(A)
+    data = {"values": entries.data.tolist(), "row_indices": entries.row.tolist(), "col_indices": entries.col.tolist()}
+    matrix = {"rows": len(b), "cols": len(b), "format": "coo", "data": data}
+    lines = request("solve-stream", {"matrix": matrix, "vector": b.tolist(), "options": options}).splitlines()
+    frames = {frame["type"]: frame for frame in map(json.loads, lines)}
+    return result_of(frames["end"]["reason"], frames["end"]["detail"], frames["solution"]["x"], frames["solution"])
+
+
+def by_python(A: Any, b: np.ndarray, **options: Any) -> Result:
+    return _observed(lambda: weir.solve(A, b, **options))
+
+
+def by_live(A: Any, b: np.ndarray, **options: Any) -> Result:
+    with weir.live(A, b, **options) as system:
+        return read(system)
+
+
+def by_update(A: Any, b: np.ndarray, **options: Any) -> Result:
+    """Reaches the system by an update of a live system with another right-hand side."""
+    with weir.live(A, A @ np.linspace(1, 2, len(b)), **options) as system:
+        read(system)
+        system.update(b=b)
+        return read(system)
+
+
+def by_spsolve(A: Any, b: np.ndarray) -> Result:
+    return _observed(lambda: weir.spsolve(A, b))
+
+
+def by_factorized(A: Any, b: np.ndarray) -> Result:
+    def second_solve() -> np.ndarray:
+        solve = weir.factorized(A)
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            solve(A @ np.linspace(1e9, 2e9, len(b)).round())
+        return solve(b)
+
+    return _observed(second_solve)
+
+
+def read(system: weir.Live) -> Result:
+    """Reads the solution of a live system. Fails if the session exceeds its work budget before it settles."""
+    session, first = f"sessions/{system.session_id}", None
+    while True:
+        status = json.loads(request(session))
+        if status["settled"] or "obstacle" in status:
+            return _observed(lambda: system)
+        first = first or status
+        assert status["flops"] - first["flops"] <= 2 * PRODUCTS_MAX * status["nonzeros"], f"livelock: {status}"
+        assert status["sequence"] - first["sequence"] <= FRAMES_MAX, f"livelock: {status}"
+        request(f"{session}/solution?settled=1&wait_ms=200&indices=0")
+
+
+def _observed(solve: Callable[[], Any]) -> Result:
+    """Runs a call of the package and collects its exception or warnings."""
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        try:
+            answer = solve()
+            x = answer if isinstance(answer, np.ndarray) else answer.x
+        except weir.SolveError as error:
+            return Result(error.reason, error.x, detail=str(error))
+    messages = [str(warning.message) for warning in caught]
+    accuracy = [message for message in messages if "one of many" not in message]
+    result = Result("converged", x, warning=accuracy[0] if accuracy else None, is_unique=accuracy == messages)
+    if not isinstance(answer, np.ndarray):
+        result.bound, result.bound_kind = answer.error_bound, answer.error_bound_kind
+        result.rounding_limited = answer.rounding_limited
+    return result
+
+
+WITH_OPTIONS = {"cli": by_cli, "http": by_http, "python": by_python, "live": by_live, "update": by_update}
+DROP_INS = {"spsolve": by_spsolve, "factorized": by_factorized}

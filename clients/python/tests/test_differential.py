@@ -1,0 +1,193 @@
+"""Compares every interface with an independent oracle on textbook matrices.
+
+The default run is a sample. ``pytest -m system`` runs the full sweep.
+"""
+
+import itertools
+import warnings
+import zlib
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+import interfaces
+import numpy as np
+import pytest
+import textbook
+import weir
+from interfaces import Result
+from scipy import sparse
+from scipy.sparse import linalg
+from textbook import EPS, FAMILIES, Oracle
+
+SIZES = (12, 196, 216, 484, 529, 1728, 2197, 51_000)
+"""On both sides of the planner's thresholds: 200 (always direct), 500 (errors measured by a factorization), 2,000
+(multigrid), 32,768 (cheaper bounds) and 50,000 (separator estimate)."""
+
+TOO_MUCH_FILL = ("laplacian-3d", "network-random", "network-clusters")
+"""The oracle would need minutes to factorize these at the largest size."""
+
+TOLERANCES = (1e-6, 1e-8, 1e-10, 1e-12, 1e-15)
+
+
+@dataclass
+class Tally:
+    """Collects all violations, so that one run shows the whole picture."""
+
+    violations: list[str] = field(default_factory=list)
+    false_alarms: list[str] = field(default_factory=list)
+    accurate: int = 0
+
+    def check(self, case: str, result: Result, exact: np.ndarray, singular: bool) -> None:
+        if result.verdict != "converged" or result.is_unique == singular:
+            self.violations.append(f"{case}: {result.verdict}, unique: {result.is_unique}, {result.detail[:200]}")
+            return
+        size = np.abs(exact).max()
+        difference = result.x - exact
+        error = np.abs(difference - (difference.mean() if singular else 0)).max()
+        # The oracle itself is rounded to 64 bits.
+        allowed = {"proven": 1, "estimated": 10, "none": 1}[result.bound_kind] * result.bound + 2 * EPS * size
+        if error > allowed:
+            self.violations.append(f"{case}: error {error:.2g}, {result.bound_kind} bound {result.bound:.2g}")
+        if error > 1e-2 * size and not result.warning:
+            self.violations.append(f"{case}: relative error {error / size:.2g} without a warning")
+        if error < 1e-8 * size:
+            self.accurate += 1
+            if result.warning:
+                self.false_alarms.append(f"{case}: relative error {error / size:.2g}, {result.warning}")
+
+    def finish(self) -> None:
+        print(*self.false_alarms, f"{len(self.false_alarms)} of {self.accurate} accurate results have a warning", sep="\n")
+        assert not self.violations, "\n".join(self.violations)
+        assert len(self.false_alarms) < 0.01 * self.accurate
+
+
+def balanced(b: np.ndarray) -> np.ndarray:
+    """A nearby vector whose entries add up to exactly 0."""
+    unit = 2.0 ** np.floor(np.log2(np.abs(b).max()) - 30)
+    b = np.round((b - b.mean()) / unit) * unit
+    b[0] -= b.sum()
+    return b
+
+
+def updates(
+    A: sparse.csr_array, b: np.ndarray, singular: bool, rng: np.random.Generator
+) -> Iterator[tuple[str, sparse.csr_array, np.ndarray]]:
+    """A sequence of changed systems: one load, a tiny change of it, all loads, and one edge."""
+    for name, size in (("load", 2.0**-3), ("tiny load", 2.0**-30)):
+        b, (source, sink) = b.copy(), rng.choice(len(b), 2, replace=False)
+        b[source] += size
+        b[sink] -= size * singular
+        yield name, A, b
+    b = b + rng.standard_normal(len(b))
+    b = balanced(b) if singular else b
+    yield "all loads", A, b
+    edges = sparse.triu(A, 1).tocoo()
+    at = rng.integers(edges.nnz)
+    i, j = edges.row[at], edges.col[at]
+    weight = min(abs(A[i, j]), abs(A[j, i])) / 2
+    change = sparse.csr_array(([weight, weight, -weight, -weight], ([i, j, i, j], [i, j, j, i])), A.shape)
+    # Strengthening an edge keeps an M-matrix regular only if it is scaled symmetrically.
+    if abs(A - A.T).max() > 0 or not np.allclose(A[i, i], A[j, j], rtol=1e3, atol=0):
+        change = sparse.csr_array(([A[i, i] / 4], ([i], [i])), A.shape)
+    yield "entry", sparse.csr_array(A + change), b
+
+
+def run(tally: Tally, family: str, size: int, tolerances: Iterable[float], method: str = "hybrid") -> None:
+    rng = np.random.default_rng(zlib.crc32(f"{family} {size}".encode()))
+    A, singular = FAMILIES[family](size, rng), textbook.is_singular(family)
+    b = rng.random(A.shape[0]) if rng.random() < 0.5 else rng.standard_normal(A.shape[0])
+    b = balanced(b) if singular else b
+    oracle = Oracle(A, singular)
+    exact = oracle.solve(b)
+    changed = [
+        (name, matrix, rhs, (oracle if matrix is A else Oracle(matrix, singular)).solve(rhs))
+        for name, matrix, rhs in updates(A, b, singular, rng)
+    ]
+    if method == "hybrid":
+        for name, solve in interfaces.DROP_INS.items():
+            result = solve(A, b)
+            # A drop-in states no bound. Unless it warns, it must be as accurate as a refined factorization.
+            result.bound = np.inf if result.warning else 1e-12 * np.abs(exact).max()
+            tally.check(f"{family} {size} {name}", result, exact, singular)
+    for tolerance in tolerances:
+        case, options = f"{family} {size} {method} {tolerance:g}", {"tolerance": tolerance, "method": method}
+        for name in ("cli", "http", "python"):
+            tally.check(f"{case} {name}", interfaces.WITH_OPTIONS[name](A, b, **options), exact, singular)
+        with weir.live(A, b, **options) as system:
+            tally.check(f"{case} live", interfaces.read(system), exact, singular)
+            for name, matrix, rhs, solution in changed:
+                system.update(matrix, rhs)
+                tally.check(f"{case} live, {name}", interfaces.read(system), solution, singular)
+
+
+def test_a_sample_of_every_family_matches_the_oracle() -> None:
+    tally = Tally()
+    for family, size, tolerance in zip(FAMILIES, itertools.cycle(SIZES[:-1]), itertools.cycle(TOLERANCES)):
+        run(tally, family, size, [tolerance])
+    tally.finish()
+
+
+@pytest.mark.system
+def test_every_family_matches_the_oracle_at_every_size_and_tolerance() -> None:
+    tally = Tally()
+    for family, size in itertools.product(FAMILIES, SIZES):
+        if size < 10_000:
+            run(tally, family, size, TOLERANCES)
+        elif not family.startswith(TOO_MUCH_FILL):
+            run(tally, family, size, (1e-8, 1e-15))
+    tally.finish()
+
+
+@pytest.mark.system
+def test_named_methods_match_the_oracle_down_to_the_rounding_floor() -> None:
+    tally = Tally()
+    families = ["laplacian-2d-dirichlet", "laplacian-3d-mixed", "heat-1d-1", "heat-2d-0.001"]
+    for family, size in itertools.product(families, (196, 529)):
+        for method in ("direct", "cg", "bicgstab", "gmres", "gauss_seidel"):
+            run(tally, family, size, TOLERANCES, method)
+    tally.finish()
+
+
+def conservation_errors(A: sparse.csr_array, start: np.ndarray, increment: float, **options: object) -> tuple[float, float]:
+    """Runs 1,000 implicit steps with a point source. Returns the relative error in the heat gained, for weir and splu."""
+    steps, source = 1_000, np.zeros(len(start))
+    source[len(start) // 2] = increment * start.mean()
+    lu, x, reference = linalg.splu(A.tocsc()), start, start
+    with weir.live(A, start, **options) as system, warnings.catch_warnings():
+        warnings.simplefilter("error")
+        for _ in range(steps):
+            system.update(b=x + source)
+            x, reference = system.x, lu.solve(reference + source)
+    ours, theirs = (abs((final - start).sum() / (steps * source.sum()) - 1) for final in (x, reference))
+    return ours, theirs
+
+
+def check_conservation(dimensions: int, size: int, step: float, increment: float, **options: object) -> None:
+    A = textbook.heat_step(dimensions, step, size)
+    ours, theirs = conservation_errors(A, np.full(A.shape[0], 300.0), increment, **options)
+    assert ours <= max(1e-3, 10 * theirs)
+
+
+@pytest.mark.parametrize(("dimensions", "size", "step", "increment"), [(1, 50, 0.1, 1e-10), (2, 900, 0.25, 1e-10), (2, 900, 1, 1e-6)])
+def test_time_stepping_conserves_small_increments(dimensions: int, size: int, step: float, increment: float) -> None:
+    check_conservation(dimensions, size, step, increment)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("increment", [1e-3, 1e-5, 1e-7, 1e-10])
+@pytest.mark.parametrize("step", [1e-3, 0.25, 10, 1e4])
+@pytest.mark.parametrize(("dimensions", "size"), [(1, 50), (1, 1_000), (2, 900), (2, 10_000), (3, 2_744)])
+def test_time_stepping_conserves_increments_at_every_size(dimensions: int, size: int, step: float, increment: float) -> None:
+    check_conservation(dimensions, size, step, increment)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("increment", [1e-5, 1e-10])
+@pytest.mark.parametrize("method", ["direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"])
+def test_time_stepping_conserves_increments_with_every_method(method: str, increment: float) -> None:
+    check_conservation(2, 900, 0.25, increment, method=method)
+
+
+def test_a_factorization_conserves_small_increments_during_a_large_transient() -> None:
+    ours, theirs = conservation_errors(textbook.heat_step(1, 0.25, 50), np.linspace(250, 350, 50), 1e-10)
+    assert ours <= max(1e-3, 10 * theirs)

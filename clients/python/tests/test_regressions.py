@@ -1,0 +1,199 @@
+"""Inputs from bug reports on which weir used to hang, be wrong or mislead.
+
+Expected values come from a closed form, 80-digit arithmetic or SciPy.
+"""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from fractions import Fraction
+from pathlib import Path
+from typing import Any
+
+import interfaces
+import numpy as np
+import pytest
+import scipy.io
+import textbook
+import weir
+from scipy import sparse
+from scipy.sparse import linalg
+
+CASES = Path(__file__).parents[3] / "tests/it/cases"
+INTERFACES = interfaces.WITH_OPTIONS | interfaces.DROP_INS
+every_interface = pytest.mark.parametrize("solve", INTERFACES.values(), ids=INTERFACES)
+
+
+def case(name: str) -> tuple[sparse.csr_array, np.ndarray]:
+    A = sparse.csr_array(scipy.io.mmread(CASES / f"{name}.mtx"), dtype=float)
+    return A, scipy.io.mmread(CASES / f"{name}_b.mtx").ravel().astype(float)
+
+
+def eigenproblem(n: int) -> tuple[sparse.csr_array, np.ndarray, np.ndarray]:
+    """tridiag(−1, 2, −1), its smoothest eigenvector as b, and the solution."""
+    b = np.sin(np.pi * np.arange(1, n + 1) / (n + 1))
+    return textbook.second_difference(n, "dirichlet"), b, b / (4 * np.sin(np.pi / (2 * n + 2)) ** 2)
+
+
+def test_a_live_system_settles_at_the_rounding_floor_and_drop_ins_return() -> None:
+    A, b, expected = eigenproblem(1_000)
+    with weir.live(A, np.zeros(len(b)), tolerance=1e-12) as system:
+        system.update(b=b)
+        result = interfaces.read(system)
+    assert result.rounding_limited and result.warning is None
+    for x in (result.x, weir.factorized(A)(b), weir.spsolve(A, np.c_[b, b])[:, 1]):
+        np.testing.assert_allclose(x, expected, rtol=1e-9)
+
+
+def test_a_leaky_chain_settles_at_the_default_tolerance_and_becomes_idle() -> None:
+    opened, change = (json.loads((CASES / f"{name}.json").read_text()) for name in ("spin-live", "spin-live-change"))
+    data = opened["matrix"]["data"]
+    values, indices, pointers = data["values"], data["col_indices"], data["row_pointers"]
+    with weir.live(sparse.csr_array((values, indices, pointers)), opened["vector"]) as system:
+        system.add(change["delta_costs"]["indices"], change["delta_costs"]["values"])
+        result = interfaces.read(system)
+        assert result.rounding_limited and result.x[0] == pytest.approx(5499999533.378, abs=1e-3)
+        # Each verification runs a quantum, in which a session that is not idle would do more work.
+        statuses = [system.verify() and json.loads(interfaces.request(f"sessions/{system.session_id}")) for _ in range(20)]
+    assert statuses[-1]["settled"] and statuses[-1]["flops"] == statuses[-2]["flops"]
+
+
+@pytest.mark.parametrize("method", ["hybrid", "direct", "cg", "gmres", "gauss_seidel"])
+@pytest.mark.parametrize("solve", interfaces.WITH_OPTIONS.values(), ids=interfaces.WITH_OPTIONS)
+def test_an_unreachable_tolerance_gives_the_best_attainable_accuracy(solve: Any, method: str) -> None:
+    A, b = textbook.heat_step(2, 1.0, 400), np.random.default_rng(0).random(400)
+    result = solve(A, b, tolerance=1e-30, method=method)
+    assert (result.verdict, result.rounding_limited, result.warning) == ("converged", True, None)
+    np.testing.assert_allclose(result.x, linalg.spsolve(A.tocsc(), b), rtol=1e-13)
+
+
+def test_threads_share_a_factorization() -> None:
+    solve = weir.factorized(sparse.eye_array(50) * 2)
+    with ThreadPoolExecutor(4) as pool:
+        found = list(pool.map(lambda k: solve(np.full(50, 2.0 * k))[0], range(1, 201)))
+    assert found == list(range(1, 201))
+
+
+@pytest.mark.parametrize(("n", "options", "gained"), [(50, {}, 5e-3), (500, {}, 5e-3), (500, {"update_tolerance": 0}, 0)])
+def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(n: int, options: Any, gained: float) -> None:
+    A, x, source = textbook.heat_step(1, 0.1, n), np.full(n, 300.0), 1e-5 * np.eye(n)[25]
+    with weir.live(A, x, **options) as system:
+        x = start = system.x
+        for _ in range(500):
+            system.update(b=x + source)
+            x = system.x
+    assert (x - start).sum() == pytest.approx(gained, abs=5e-6 if gained else 1e-3)
+
+
+@pytest.mark.parametrize("n", [2, 1_000])
+@pytest.mark.parametrize("huge", [1e9, 1e15])
+def test_a_huge_entry_does_not_hide_an_update_of_an_uncoupled_unknown(n: int, huge: float) -> None:
+    A, b = 2 * sparse.eye_array(n), np.r_[huge, np.ones(n - 1)]
+    solve = weir.factorized(A)
+    with weir.live(A, b) as system:
+        for value in (1, 2, 3, 5):
+            b[1] = value
+            system.update(b=b)
+            assert system.x[1] == pytest.approx(value / 2, rel=1e-6) and solve(b)[1] == value / 2
+
+
+@every_interface
+def test_uncoupled_blocks_in_different_units_are_each_solved(solve: Any) -> None:
+    block, load = textbook.heat_step(2, 1.0, 400).tocsc(), np.random.default_rng(0).random(400)
+    result = solve(sparse.block_diag([block, 3 * block], "csr"), np.r_[1e15 * load, load])
+    np.testing.assert_allclose(result.x[400:], linalg.spsolve(3 * block, load), rtol=1e-5)
+
+
+def test_drop_ins_keep_the_relative_accuracy_of_small_entries() -> None:
+    A, b = textbook.heat_step(2, 1.0, 1_600).tocsc(), np.eye(1_600)[0]
+    expected = linalg.spsolve(A, b)
+    assert expected.min() == pytest.approx(3.85e-25, rel=1e-2)
+    for solve in interfaces.DROP_INS.values():
+        np.testing.assert_allclose(solve(A, b).x, expected, rtol=1e-13)
+
+
+def test_a_sparse_inverse_keeps_tiny_entries() -> None:
+    A = sparse.csc_array([[1, 0, 0], [-1e-13, 1, 0], [0, -1e9, 1]])
+    inverse = weir.spsolve(A, sparse.eye_array(3, format="csc"))
+    np.testing.assert_allclose(inverse.toarray(), [[1, 0, 0], [1e-13, 1, 0], [1e-4, 1e9, 1]], rtol=1e-15, atol=1e-30)
+
+
+@pytest.mark.parametrize("solve", [weir.spsolve, lambda A, b: weir.factorized(A)(b)], ids=["spsolve", "factorized"])
+def test_drop_ins_warn_and_iterate_if_the_factorization_does_not_fit(
+    solve: Any, server: weir.Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("WEIR_MAX_MEMORY", "40MiB")
+    rng = np.random.default_rng(0)
+    A = sparse.csr_array(sparse.random_array((8_000, 8_000), density=5e-4, rng=rng) + 9 * sparse.eye_array(8_000))
+    expected = rng.random(8_000)
+    with pytest.warns(weir.WeirWarning, match="does not fit in memory"):
+        x = solve(A, A @ expected)
+    np.testing.assert_allclose(x, expected, atol=1e-12)
+
+
+@every_interface
+def test_a_closed_valve_is_nearly_singular_through_every_interface(solve: Any) -> None:
+    result = solve(*case("closed-valve"))
+    assert (result.verdict, result.is_unique) == ("converged", True) and "nearly singular" in result.warning
+    assert result.x[4] == pytest.approx(49.74171425266, abs=1e-10)
+
+
+@every_interface
+def test_a_large_null_space_is_not_mistaken_for_an_inconsistency(solve: Any) -> None:
+    A, b = case("hubs")
+    result = solve(A, b)
+    if result.verdict == "converged":
+        np.testing.assert_allclose(A @ result.x, b, atol=1e-8)
+    else:
+        assert result.verdict == "singular" and "could not determine" in result.detail
+
+
+def test_low_rank_systems_are_called_inconsistent_only_if_they_are() -> None:
+    rng = np.random.default_rng(0)
+    for _ in range(25):
+        n, rank = rng.integers(5, 160), rng.integers(1, 5)
+        left, right = (rng.integers(-2, 3, (n, rank)) * (rng.random((n, rank)) < rng.random()) for _ in range(2))
+        A = sparse.csr_array(left @ (left if rng.random() < 0.5 else right).T, dtype=float)
+        consistent, inconsistent = (interfaces.by_python(A, b) for b in (A @ rng.integers(-3, 4, n), rng.random(n)))
+        # A null space of up to 64 dimensions is always analyzed.
+        is_undecided = [n > 64 and "could not determine" in result.detail for result in (consistent, inconsistent)]
+        assert consistent.verdict == "converged" or is_undecided[0]
+        assert "no x solves" in inconsistent.detail or is_undecided[1]
+
+
+@every_interface
+def test_hybrid_factorizes_when_a_weak_link_stalls_cg(solve: Any) -> None:
+    result = solve(*case("weak-link"))
+    assert (result.verdict, result.warning) == ("converged", None)
+    np.testing.assert_allclose(result.x[[0, 219]], [56.520167, 1.10000075e8], rtol=1e-8)
+
+
+@every_interface
+def test_a_tiny_pivot_is_no_reason_for_a_warning(solve: Any) -> None:
+    result = solve(*case("tiny-corner"))
+    assert (result.verdict, result.warning) == ("converged", None)
+    np.testing.assert_allclose(result.x, [1, 2], rtol=1e-15)
+
+
+@every_interface
+def test_a_decay_chain_is_accurate_in_every_entry_without_a_warning(solve: Any) -> None:
+    A, b = case("decay-chain")
+    expected = [Fraction(b[0]) / Fraction(A[0, 0])]
+    for i in range(1, len(b)):
+        expected.append(-Fraction(A[i, i - 1]) * expected[-1] / Fraction(A[i, i]))
+    result = solve(A, b)
+    assert (result.verdict, result.warning) == ("converged", None)
+    np.testing.assert_allclose(result.x, np.array(expected, float), rtol=1e-13)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_diagnosis_does_not_depend_on_row_scaling_or_row_order(seed: int) -> None:
+    rng = np.random.default_rng(seed)
+    for _ in range(25):
+        n = rng.integers(2, 40)
+        A = rng.standard_normal((n, n)) * (rng.random((n, n)) < 0.2) + np.diag(3 + rng.random(n))
+        b, scales, order = rng.standard_normal(n), 2.0 ** rng.integers(-45, 46, n), rng.permutation(n)
+        expected = np.linalg.solve(A, b)
+        result = interfaces.by_python((scales[:, None] * A)[order], (scales * b)[order])
+        assert (result.verdict, result.warning) == ("converged", None)
+        assert np.abs(result.x - expected).max() <= 1e-12 * np.abs(expected).max()
+        assert result.bound <= 1e-12 * np.abs(expected).max()

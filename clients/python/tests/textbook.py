@@ -1,0 +1,169 @@
+"""Textbook matrix families, and reference solutions that do not depend on weir."""
+
+import decimal
+from collections.abc import Callable
+from functools import partial
+
+import numpy as np
+from scipy import sparse
+from scipy.sparse import linalg
+
+Family = Callable[[int, np.random.Generator], sparse.csr_array]
+"""Builds a matrix of about the given order."""
+
+EPS = np.finfo(float).eps
+
+
+def second_difference(n: int, boundary: str) -> sparse.csr_array:
+    """The 1D Laplacian. It is singular with ``neumann`` and ``periodic`` boundary conditions."""
+    first, last = {"dirichlet": (2, 2), "neumann": (1, 1), "mixed": (2, 1), "robin": (1.001, 1.001),
+                   "periodic": (2, 2), "penalty": (1e20, 1)}[boundary]  # fmt: skip
+    matrix = sparse.diags_array([-1.0, np.r_[first, np.full(n - 2, 2.0), last], -1.0], offsets=[-1, 0, 1], shape=(n, n))
+    matrix = matrix.tolil()
+    if boundary == "periodic":
+        matrix[0, n - 1] = matrix[n - 1, 0] = -1
+    return sparse.csr_array(matrix)
+
+
+def laplacian(dimensions: int, boundary: str, n: int, _rng: np.random.Generator | None = None) -> sparse.csr_array:
+    """The Laplacian on a line, a square or a cube."""
+    line = second_difference(max(3, round(n ** (1 / dimensions))), boundary)
+    matrix = line
+    for _ in range(dimensions - 1):
+        matrix = sparse.kronsum(matrix, line)
+    return sparse.csr_array(matrix)
+
+
+def heat_step(dimensions: int, step: float, n: int, _rng: np.random.Generator | None = None) -> sparse.csr_array:
+    """An implicit Euler step for an insulated body. It conserves the sum of the temperatures."""
+    matrix = laplacian(dimensions, "neumann", n)
+    return sparse.csr_array(sparse.eye_array(matrix.shape[0]) + step * matrix)
+
+
+def markov_chain(discount: float, is_transposed: bool, n: int, rng: np.random.Generator) -> sparse.csr_array:
+    """``I − discount · P`` for a random walk on a ring with shortcuts, or its transpose as in PageRank."""
+    rows = np.repeat(np.arange(n), 3)
+    steps = np.c_[np.ones(n, int), rng.integers(-8, 9, n), rng.integers(-30, 31, n)].ravel()
+    weights = rng.random((n, 3)) + 0.1
+    P = sparse.csr_array(((weights / weights.sum(axis=1, keepdims=True)).ravel(), (rows, (rows + steps) % n)), (n, n))
+    return sparse.csr_array(sparse.eye_array(n) - discount * (P.T if is_transposed else P))
+
+
+def network(shape: str, n: int, rng: np.random.Generator) -> sparse.csr_array:
+    """A grounded resistor network whose conductances span 12 orders of magnitude."""
+    if shape == "mesh":
+        edges = sparse.triu(laplacian(2, "neumann", n), 1).tocoo()
+        n, tails, heads = edges.shape[0], edges.row, edges.col
+    else:
+        # A tree plus random edges. "clusters" is two such graphs with one weak link between them.
+        half = n // 2 if shape == "clusters" else 0
+        tails = np.tile(np.arange(1, n), 2)
+        first = np.where((tails > half) & (half > 0), half, 0)
+        heads = first + (rng.random(len(tails)) * (tails - first)).astype(int)
+    conductances = 10 ** rng.uniform(-6, 6, len(tails))
+    if shape == "clusters":
+        conductances = np.where(tails == n // 2, 1e-6, 10 ** rng.uniform(0, 1, len(tails)))
+    weights = sparse.csr_array((conductances, (tails, heads)), (n, n))
+    weights = weights + weights.T
+    diagonal = weights.sum(axis=1)
+    diagonal[0] *= 2
+    return sparse.csr_array(sparse.diags_array(diagonal) - weights)
+
+
+def mixed_units(scaled: str, n: int, rng: np.random.Generator) -> sparse.csr_array:
+    """A well-conditioned system whose equations, unknowns or both are in units from 1e-8 to 1e8."""
+    matrix = heat_step(2, 1.0, n)
+    units = sparse.diags_array(10 ** rng.uniform(-8, 8, matrix.shape[0]))
+    if scaled == "blocks":
+        units = sparse.diags_array(np.where(np.arange(matrix.shape[0]) < matrix.shape[0] // 2, 1e6, 1e-6))
+    left = matrix if scaled == "columns" else units @ matrix
+    return sparse.csr_array(left if scaled == "rows" else left @ units)
+
+
+SINGULAR = ("neumann", "periodic")
+BOUNDARIES = ("dirichlet", "mixed", "robin", "penalty", *SINGULAR)
+FAMILIES: dict[str, Family] = {
+    **{f"laplacian-{d}d-{kind}": partial(laplacian, d, kind) for d in (1, 2, 3) for kind in BOUNDARIES},
+    **{f"heat-{d}d-{step:g}": partial(heat_step, d, step) for d in (1, 2) for step in (1e-9, 1e-3, 1, 1e3, 1e9)},
+    **{
+        f"{name}-{gap:g}": partial(markov_chain, 1 - gap, name == "pagerank")
+        for name in ("markov", "pagerank")
+        for gap in (0.15, 1e-3, 1e-6, 1e-9)
+    },
+    **{f"network-{shape}": partial(network, shape) for shape in ("mesh", "random", "clusters")},
+    **{f"units-{scaled}": partial(mixed_units, scaled) for scaled in ("rows", "columns", "both", "blocks")},
+}
+
+
+def is_singular(family: str) -> bool:
+    """Whether the constant vectors are the null space of the family's matrices."""
+    return family.endswith(SINGULAR)
+
+
+def exact_residual(A: sparse.csr_array, b: np.ndarray, x: np.ndarray) -> np.ndarray:
+    """``b − A x`` in double-double arithmetic (Dekker 1971; Ogita, Rump and Oishi 2005)."""
+
+    def split(a: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+        scaled = a * (2.0**27 + 1)
+        high = scaled - (scaled - a)
+        return high, a - high
+
+    a, v = -A.data, x[A.indices]
+    (a_high, a_low), (v_high, v_low), products = split(a), split(v), a * v
+    errors = a_low * v_low - (((products - a_high * v_high) - a_low * v_high) - a_high * v_low)
+    total, lost, lengths = b.copy(), np.zeros(len(b)), np.diff(A.indptr)
+    for position in range(lengths.max()):
+        rows = np.flatnonzero(lengths > position)
+        at = A.indptr[rows] + position
+        before, term = total[rows], products[at]
+        total[rows] = after = before + term
+        part = after - before
+        lost[rows] += (before - (after - part)) + (term - part) + errors[at]
+    return total + lost
+
+
+class Oracle:
+    """Solves with one matrix to the last digit: SuperLU with extra-precise refinement, or 80-digit elimination.
+
+    For a singular Laplacian, unknown 0 is grounded and the solution with mean 0 is returned.
+    """
+
+    def __init__(self, A: sparse.csr_array, singular: bool = False) -> None:
+        self.first = int(singular)
+        self.A = sparse.csr_array(A[self.first :, self.first :])
+        # All families are M-matrices, for which elimination without pivoting is stable.
+        self.lu = linalg.splu(self.A.tocsc(), "MMD_AT_PLUS_A", diag_pivot_thresh=0, options={"SymmetricMode": True})
+
+    def solve(self, b: np.ndarray) -> np.ndarray:
+        x = self._refined(b[self.first :])
+        return np.r_[0, x] - x.sum() / len(b) if self.first else x
+
+    def _refined(self, b: np.ndarray) -> np.ndarray:
+        x = self.lu.solve(b)
+        for _ in range(30):
+            correction = self.lu.solve(exact_residual(self.A, b, x))
+            x = x + correction
+            if np.abs(correction).max() <= EPS * np.abs(x).max():
+                return x
+        return self._eliminated(b)
+
+    def _eliminated(self, b: np.ndarray) -> np.ndarray:
+        order = np.argsort(self.lu.perm_c)
+        A = sparse.csr_array(self.A[order][:, order])
+        with decimal.localcontext(decimal.Context(prec=80)):
+            upper, y = [], []
+            for i, value in enumerate(b[order]):
+                span = slice(A.indptr[i], A.indptr[i + 1])
+                row = dict(zip(A.indices[span].tolist(), map(decimal.Decimal, A.data[span])))
+                rest = decimal.Decimal(value)
+                while (k := min(row)) < i:
+                    factor = row.pop(k) / upper[k][k]
+                    rest -= factor * y[k]
+                    row.update({j: row.get(j, 0) - factor * u for j, u in upper[k].items() if j > k})
+                upper.append(row)
+                y.append(rest)
+            for i in reversed(range(len(y))):
+                y[i] = (y[i] - sum(u * y[j] for j, u in upper[i].items() if j > i)) / upper[i][i]
+        x = np.empty(len(y))
+        x[order] = [float(value) for value in y]
+        return x
