@@ -2,7 +2,7 @@
 //! state is, and has all of them looked at where that asks for it. Owns what is drawn and when a check
 //! escalates; what rows say is judged by [`policy::verification`](crate::policy::verification).
 
-use actix::{Actor, Context, Handler, ResponseFuture};
+use actix::{Actor, Context, Handler};
 use rand::Rng;
 use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
@@ -10,6 +10,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::ids::ProbeId;
 use crate::policy::verification::PROBE_ROWS;
 use crate::protocol::verification::VerificationResult;
+use crate::runtime::cancellable::Cancellable;
 use crate::runtime::environment::Environment;
 use crate::session::messages::{
     Challenge, CostsUnavailable, ProbeRows, QuestionUnavailable, Verification, Verify,
@@ -44,7 +45,7 @@ impl Actor for Verifier {
 }
 
 impl Handler<Verify> for Verifier {
-    type Result = ResponseFuture<Result<Verification, QuestionUnavailable>>;
+    type Result = Cancellable<Result<Verification, QuestionUnavailable>>;
 
     fn handle(&mut self, verify: Verify, _: &mut Self::Context) -> Self::Result {
         let Verify { probes, unknowns, asked } = verify;
@@ -54,7 +55,7 @@ impl Handler<Verify> for Verifier {
             Challenge::Rows(rows) => Sample::Probes(vec![rows]),
             Challenge::Exhaustive => Sample::All,
         };
-        Box::pin(async move {
+        Cancellable::new(async move {
             let ask = |sample| async {
                 let answered = probes.send(ProbeRows(sample)).await;
                 answered.unwrap_or(Err(CostsUnavailable::Ended.into()))

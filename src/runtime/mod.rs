@@ -1,6 +1,7 @@
 //! What a node learns from outside: time, randomness, the price of work, settings, and where events
 //! go. The same types serve a server and a simulated world.
 
+pub mod cancellable;
 pub mod clock;
 pub mod config;
 pub mod edge_table;

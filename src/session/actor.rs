@@ -6,14 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorFutureExt, AsyncContext, Context, Handler, MessageResult, Recipient,
-    ResponseFuture, SpawnHandle, WrapFuture,
+    Actor, ActorFutureExt, AsyncContext, Context, Handler, MessageResult, Recipient, SpawnHandle,
+    WrapFuture,
 };
 use tokio::sync::oneshot;
 
 use crate::ids::{FrameSequence, SessionId};
 use crate::policy::durability::{self, AtWork, Durability};
 use crate::policy::scheduling::Lane;
+use crate::runtime::cancellable::Cancellable;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
 use crate::session::effect::{Alarm, Answered, Effect, Input, Newcomer, Observed, ReadAnswer};
@@ -254,10 +255,10 @@ impl Session {
         question: Question,
         of_kind: fn(Answer) -> Option<T>,
         ctx: &mut Context<Self>,
-    ) -> ResponseFuture<Result<T, QuestionUnavailable>> {
+    ) -> Cancellable<Result<T, QuestionUnavailable>> {
         let (asker, answered) = oneshot::channel::<Answered>();
         self.tell(Input::Question { question, asker }, ctx);
-        Box::pin(async move {
+        Cancellable::new(async move {
             let ended = || CostsUnavailable::Ended.into();
             let answer = answered.await.unwrap_or_else(|_| Err(ended()))?;
             of_kind(answer).ok_or_else(ended)
@@ -289,7 +290,7 @@ impl Handler<ApplyCosts> for Session {
 }
 
 impl Handler<AskEntries> for Session {
-    type Result = ResponseFuture<Result<EntriesState, QuestionUnavailable>>;
+    type Result = Cancellable<Result<EntriesState, QuestionUnavailable>>;
 
     fn handle(&mut self, ask: AskEntries, ctx: &mut Self::Context) -> Self::Result {
         let entries = |answer| match answer {
@@ -301,7 +302,7 @@ impl Handler<AskEntries> for Session {
 }
 
 impl Handler<ProbeRows> for Session {
-    type Result = ResponseFuture<Result<ProbedState, QuestionUnavailable>>;
+    type Result = Cancellable<Result<ProbedState, QuestionUnavailable>>;
 
     fn handle(&mut self, ask: ProbeRows, ctx: &mut Self::Context) -> Self::Result {
         let probes = |answer| match answer {
@@ -313,7 +314,7 @@ impl Handler<ProbeRows> for Session {
 }
 
 impl Handler<AskMatrix> for Session {
-    type Result = ResponseFuture<Result<MatrixState, QuestionUnavailable>>;
+    type Result = Cancellable<Result<MatrixState, QuestionUnavailable>>;
 
     fn handle(&mut self, _: AskMatrix, ctx: &mut Self::Context) -> Self::Result {
         let matrix = |answer| match answer {
@@ -325,12 +326,12 @@ impl Handler<AskMatrix> for Session {
 }
 
 impl Handler<ReadSolution> for Session {
-    type Result = ResponseFuture<ReadAnswer>;
+    type Result = Cancellable<ReadAnswer>;
 
     fn handle(&mut self, read: ReadSolution, ctx: &mut Self::Context) -> Self::Result {
         let (reader, answered) = oneshot::channel();
         self.tell(Input::Read { solves: read.solves, reader }, ctx);
-        Box::pin(async move { answered.await.unwrap_or(Err(SolutionUnavailable::NoState)) })
+        Cancellable::new(async move { answered.await.unwrap_or(Err(SolutionUnavailable::NoState)) })
     }
 }
 
@@ -343,12 +344,12 @@ impl Handler<GetSessionStatus> for Session {
 }
 
 impl Handler<StopSession> for Session {
-    type Result = ResponseFuture<()>;
+    type Result = Cancellable<()>;
 
     fn handle(&mut self, stop: StopSession, ctx: &mut Self::Context) -> Self::Result {
         let (stopper, stopped) = oneshot::channel();
         self.tell(Input::Stop { reason: stop.0, stopper }, ctx);
-        Box::pin(async move {
+        Cancellable::new(async move {
             // The sender is dropped unanswered only when the session itself is gone.
             let _ = stopped.await;
         })

@@ -438,6 +438,8 @@ pub struct ForgetKept(pub SessionId);
 pub struct AskCertificate {
     pub request: CertificateRequest,
     pub answer: oneshot::Sender<Result<Certification, QuestionUnavailable>>,
+    /// Resolves when the caller stops waiting and drops the other end.
+    pub cancelled: oneshot::Receiver<()>,
 }
 
 /// Session → ConsensusCoordinator.

@@ -17,15 +17,19 @@ use std::time::Duration;
 use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Recipient, SpawnHandle, WrapFuture,
 };
+use tokio::sync::oneshot;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::certificate::{
     Certificate, Stance, Statement, Vote, matrix_digest, vector_digest,
 };
-use crate::protocol::certification::{Certification, Said, SwarmConsensus, Wanted};
+use crate::protocol::certification::{
+    CertificateRequest, Certification, Said, SwarmConsensus, Wanted,
+};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::keys::Keys;
+use crate::runtime::tasks::first_of;
 use crate::session::messages::{
     AskCertificate, CostsUnavailable, FromCoordinator, QuestionUnavailable, ToCoordinator,
 };
@@ -97,7 +101,9 @@ struct Open {
 }
 
 struct Client {
-    asked: AskCertificate,
+    request: CertificateRequest,
+    answer: oneshot::Sender<Result<Certification, QuestionUnavailable>>,
+    /// Fires when the wait expires or is cancelled.
     deadline: SpawnHandle,
     /// Its own, once there was a solved state.
     ballot: Option<u64>,
@@ -107,11 +113,11 @@ struct Client {
 impl Client {
     /// Whether any certificate of this version would do.
     fn is_served_by(&self, version: Option<SystemVersion>) -> bool {
-        matches!(self.asked.request.wanted, Wanted::AtLeast(wanted) if wanted <= version)
+        matches!(self.request.wanted, Wanted::AtLeast(wanted) if wanted <= version)
     }
 
     fn nonce(&self) -> Option<&String> {
-        match &self.asked.request.wanted {
+        match &self.request.wanted {
             Wanted::Fresh(nonce) => Some(nonce),
             Wanted::AtLeast(_) => None,
         }
@@ -300,22 +306,20 @@ impl ConsensusCoordinator {
         }));
     }
 
-    fn take_client(&mut self, mut asked: AskCertificate, _token: Arc<()>, ctx: &mut Context<Self>) {
-        let gone = self.clients.iter().filter(|(_, client)| client.asked.answer.is_closed());
-        for number in gone.map(|(number, _)| *number).collect::<Vec<_>>() {
-            self.give_up(number, ctx);
-        }
-        if asked.request.wanted == Wanted::AtLeast(None) {
-            asked.request.wanted = Wanted::AtLeast(Some(self.version));
+    fn take_client(&mut self, asked: AskCertificate, _token: Arc<()>, ctx: &mut Context<Self>) {
+        let AskCertificate { mut request, answer, cancelled } = asked;
+        if request.wanted == Wanted::AtLeast(None) {
+            request.wanted = Wanted::AtLeast(Some(self.version));
         }
         self.counter += 1;
-        let (number, is_fresh) = (self.counter, matches!(asked.request.wanted, Wanted::Fresh(_)));
+        let (number, is_fresh) = (self.counter, matches!(request.wanted, Wanted::Fresh(_)));
         let waiting =
             self.clients.values().filter(|other| other.nonce().is_some() == is_fresh).count();
-        let deadline = self.later(asked.request.patience, ctx, move |coordinator, ctx| {
-            coordinator.give_up(number, ctx)
-        });
-        self.clients.insert(number, Client { asked, deadline, ballot: None, _token });
+        let timeout = self.around.environment.clock.sleep(request.patience);
+        let over = first_of(timeout, async { drop(cancelled.await) }).into_actor(self);
+        let deadline =
+            ctx.spawn(over.map(move |(), coordinator, ctx| coordinator.give_up(number, ctx)));
+        self.clients.insert(number, Client { request, answer, deadline, ballot: None, _token });
         self.answer_readers(ctx);
         let is_full = waiting >= if is_fresh { CHALLENGERS_MAX } else { READERS_MAX };
         let refusal = match &self.session {
@@ -358,16 +362,16 @@ impl ConsensusCoordinator {
         answer: &Result<Certification, QuestionUnavailable>,
         ctx: &mut Context<Self>,
     ) {
-        for (_, Client { asked, deadline, .. }) in
+        for (_, Client { request, answer: caller, deadline, .. }) in
             self.clients.extract_if(.., |number, client| is_meant(*number, client))
         {
             ctx.cancel_future(deadline);
             let mut answer = answer.clone();
-            if !asked.request.include_solution {
+            if !request.include_solution {
                 answer.iter_mut().flat_map(|it| &mut it.certificate).for_each(|it| it.x = None);
             }
             // Who has gone by now needs no answer.
-            drop(asked.answer.send(answer));
+            drop(caller.send(answer));
         }
     }
 

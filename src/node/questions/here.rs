@@ -175,8 +175,12 @@ impl Node {
             // The session may be asked in several lives.
             let patience = deadline.since(clock.now());
             let request = CertificateRequest { patience, ..request.clone() };
-            handle.certificate.do_send(AskCertificate { request, answer });
-            async { answered.await.map_err(|_| MailboxError::Closed) }
+            let (waiting, cancelled) = oneshot::channel();
+            handle.certificate.do_send(AskCertificate { request, answer, cancelled });
+            async {
+                let _waiting = waiting;
+                answered.await.map_err(|_| MailboxError::Closed)
+            }
         };
         self.ask_here(session, ask).await
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Context, Handler, ResponseFuture};
+use actix::{Context, Handler};
 use rand::RngExt;
 use tokio::sync::oneshot;
 
@@ -12,6 +12,7 @@ use crate::ids::SessionId;
 use crate::node::messages::{NotOpened, OpenSession};
 use crate::node::session_directory::{Entry, SessionDirectory};
 use crate::policy::admission::{self, Admission, Overload};
+use crate::runtime::cancellable::Cancellable;
 use crate::runtime::event::Event;
 use crate::runtime::mistake::Mistake;
 use crate::session::messages::{OpenRefused, SessionSeed};
@@ -182,16 +183,17 @@ impl SessionDirectory {
 }
 
 impl Handler<OpenSession> for SessionDirectory {
-    type Result = ResponseFuture<Opened>;
+    type Result = Cancellable<Opened>;
 
     fn handle(&mut self, open: OpenSession, ctx: &mut Self::Context) -> Self::Result {
+        self.openings_waiting.waiting.retain(|waiting| !waiting.asker.is_closed());
         let needed_bytes = open.engine.memory_bytes();
         let opened = match self.entrance(needed_bytes) {
             Entrance::Open => Ok(self.open(open)),
             Entrance::Soon if self.openings_waiting.waiting.len() < WAITING_MAX => {
                 let answer = self.hold_back(open, ctx);
                 let stopped = NotOpened { refused: OpenRefused::Draining, open: None };
-                return Box::pin(async move { answer.await.unwrap_or(Err(stopped)) });
+                return Cancellable::new(async move { answer.await.unwrap_or(Err(stopped)) });
             }
             Entrance::Soon => {
                 let refused = self.out_of_room(needed_bytes);
@@ -199,6 +201,6 @@ impl Handler<OpenSession> for SessionDirectory {
             }
             Entrance::Refused(refused) => self.refuse(refused, Box::new(open)),
         };
-        Box::pin(std::future::ready(opened))
+        Cancellable::new(std::future::ready(opened))
     }
 }

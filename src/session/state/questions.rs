@@ -116,6 +116,7 @@ impl State {
     }
 
     pub(super) fn take_question(&mut self, question: Question, asker: oneshot::Sender<Answered>) {
+        self.questions.waiting.retain(|waiting| !waiting.asker.is_closed());
         if let Some(refusal) = self.refusal_of_question(&question) {
             return self.effects.push(Effect::AnswerQuestion(asker, Err(refusal)));
         }
