@@ -30,7 +30,7 @@ use crate::http::access::authenticator::Pass;
 use crate::http::access::proxies::client_address;
 use crate::http::error::HttpProblem;
 use crate::http::shared::Shared;
-use crate::ids::SessionId;
+use crate::ids::{SessionId, SystemVersion};
 use crate::node::Node;
 use crate::policy::access::Tenant;
 use crate::policy::quota::{Standing, Subject};
@@ -68,8 +68,9 @@ impl Door {
     }
 
     /// What anybody may know of the node.
-    pub async fn takes_sessions(&self) -> bool {
-        self.node.health().await.is_ok_and(|status| !status.draining)
+    pub async fn is_ready(&self) -> bool {
+        self.node.outdated_ms().is_none()
+            && self.node.health().await.is_ok_and(|status| !status.draining)
     }
 }
 
@@ -110,6 +111,12 @@ impl FromRequest for Access {
 }
 
 impl Access {
+    /// Makes reads and updates fail unless their session contains `version`.
+    #[must_use]
+    pub fn at_least(self, version: Option<SystemVersion>) -> Self {
+        Self { node: self.node.at_least(version), ..self }
+    }
+
     async fn of(request: &HttpRequest) -> Result<Self, Problem> {
         let (door, shared) = (request.app_data::<Data<Door>>(), request.app_data::<Data<Shared>>());
         let (door, shared) = door.zip(shared).expect("every server has both");

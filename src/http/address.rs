@@ -7,7 +7,7 @@ use actix_web::web::Query;
 
 use crate::http::connection::Connection;
 use crate::http::error::HttpProblem;
-use crate::ids::SessionId;
+use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::json::{Fault, Faults};
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -24,6 +24,30 @@ pub fn read_wait(value: &str, faults: &mut Faults) -> Option<Duration> {
         faults.push(Fault::of_parameter("wait_ms", &expected, value));
     }
     wait
+}
+
+/// Reads the parameter `at_least`, the version that the session must contain.
+///
+/// # Errors
+/// 400 if it is not a version.
+pub fn at_least_of(request: &HttpRequest) -> Result<Option<SystemVersion>, Problem> {
+    let (mut at_least, mut faults) = (None, Faults::default());
+    for (_, value) in query_pairs(request).iter().filter(|(name, _)| name == "at_least") {
+        at_least = read_at_least(value, &mut faults);
+    }
+    match faults.is_empty() {
+        true => Ok(at_least),
+        false => Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults)),
+    }
+}
+
+/// Parses the value of `at_least`, or records why it is invalid.
+pub fn read_at_least(value: &str, faults: &mut Faults) -> Option<SystemVersion> {
+    let version = value.parse().ok().map(SystemVersion);
+    if version.is_none() {
+        faults.push(Fault::of_parameter("at_least", "a version of the system", value));
+    }
+    version
 }
 
 /// This server as the client of a request names it, such as `https://weir.example`.

@@ -6,7 +6,9 @@ use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::Access;
-use crate::http::address::{WAIT_DEFAULT, query_pairs, read_wait, session_of};
+use crate::http::address::{
+    WAIT_DEFAULT, at_least_of, query_pairs, read_at_least, read_wait, session_of,
+};
 use crate::http::error::HttpProblem;
 use crate::http::negotiation::negotiate;
 use crate::http::solution::json_with;
@@ -22,7 +24,8 @@ pub async fn certificate(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let outcome = certify(&access, session_of(&path)?, asked_of(&request)?).await?;
+    let (session, asked) = (session_of(&path)?, asked_of(&request)?);
+    let outcome = certify(&access.at_least(at_least_of(&request)?), session, asked).await?;
     let certificate = outcome.certificate.as_ref().ok_or_else(|| no_quorum(&outcome))?;
     let mut head = vec![];
     JsonObject::open(&mut head)
@@ -42,7 +45,8 @@ pub async fn certify(
 ) -> Result<Certification, HttpProblem> {
     let outcome = access.node.certify(session, request).await.map_err(HttpProblem::from);
     let is_late = matches!(&outcome, Err(it) if it.0.kind == ProblemKind::SolutionNotReady);
-    let obstacle = if is_late { access.node.status(session).await?.obstacle } else { None };
+    let obstacle =
+        if is_late { access.node.at_least(None).status(session).await?.obstacle } else { None };
     access.confirm().await?;
     obstacle.map_or(outcome, |obstacle| Err(unsolved(&obstacle).into()))
 }
@@ -75,10 +79,7 @@ fn asked_of(request: &HttpRequest) -> Result<CertificateRequest, Problem> {
             ("include_solution", "1" | "true") => include_solution = true,
             ("settled" | "include_solution", "0" | "false") => {}
             ("settled" | "include_solution", _) => fault("`1` or `0`"),
-            ("at_least", version) => match version.parse() {
-                Ok(version) => at_least = Some(SystemVersion(version)),
-                Err(_) => fault("a version of the system"),
-            },
+            ("at_least", version) => at_least = read_at_least(version, &mut faults),
             ("wait_ms", value) => wait = read_wait(value, &mut faults),
             _ => {
                 let expected = "`settled`, `at_least`, `wait_ms` or `include_solution`";

@@ -28,6 +28,7 @@ use crate::http::negotiation::negotiate;
 use crate::http::received::items_of;
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::access::Right;
+use crate::policy::durability::life_of;
 use crate::protocol::costs::{
     CostAnswer, CostBody, CostUpdate, EDITS_MAX, ReadUpdate, Receipt, read_body, write_answer,
     write_answers,
@@ -76,6 +77,7 @@ async fn answer(
     if addressed.wait.is_some() {
         access.node.require(Right::Read)?;
     }
+    let access = access.at_least(addressed.at_least);
     let (kind, encoding) = kind_of(&request, &BodyKind::OF_UPDATES)?;
     let session = addressed.session;
     if kind == BodyKind::Numpy {
@@ -185,16 +187,19 @@ async fn await_solved(
     let accepted = |(receipt, answer): &(Receipt, CostAnswer)| {
         Some((receipt.session.or(addressed.session)?, answer.version()?))
     };
-    let mut latest = BTreeMap::<SessionId, SystemVersion>::new();
+    // By epoch: a solved version of a later epoch does not show that an earlier update has survived.
+    let key = |session, version: SystemVersion| (session, life_of(version.0));
+    let mut latest = BTreeMap::<(SessionId, u64), SystemVersion>::new();
     for (session, version) in answers.iter().filter_map(accepted) {
-        let known = latest.entry(session).or_insert(version);
+        let known = latest.entry(key(session, version)).or_insert(version);
         *known = version.max(*known);
     }
-    let settled = latest.into_iter().map(|(session, version)| async move {
+    let settled = latest.into_iter().map(|(key @ (session, _), version)| async move {
         // A session that cannot be read any more has solved nothing that anybody could see.
-        let reading = access.node.read_solved(session, version, wait, Some(&[])).await.ok();
+        let node = access.node.at_least(Some(version));
+        let reading = node.read_solved(session, version, wait, Some(&[])).await.ok();
         let reading = reading.filter(|reading| reading.state.is_some());
-        (session, reading.and_then(|reading| reading.status.settled_version))
+        (key, reading.and_then(|reading| reading.status.settled_version))
     });
     let settled: BTreeMap<_, _> = join_all(settled).await.into_iter().collect();
     for answer in answers {
@@ -204,7 +209,7 @@ async fn await_solved(
             answer.0.warnings.push(Warning { pointer: "?wait_ms".to_owned(), detail });
         }
         let Some((session, version)) = accepted(answer) else { continue };
-        answer.0.settled = Some(settled[&session] >= Some(version));
+        answer.0.settled = Some(settled[&key(session, version)] >= Some(version));
     }
 }
 

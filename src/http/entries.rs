@@ -8,6 +8,7 @@ use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::Access;
+use crate::http::address::at_least_of;
 use crate::http::error::HttpProblem;
 use crate::http::intake::AskedEntries;
 use crate::http::negotiation::negotiate;
@@ -29,6 +30,7 @@ pub async fn entries(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     access.node.require(Right::Read)?;
+    let access = access.at_least(at_least_of(&request)?);
     let asked = access.intake.receive_entries(&request, payload).await?;
     access.confirm().await?;
     let document = match asked {

@@ -11,6 +11,7 @@ use actix_web::{HttpResponse, ResponseError};
 
 use crate::node::NodeError;
 use crate::policy::admission::Overload;
+use crate::policy::epochs::VersionError;
 use crate::protocol::problem::{More, Problem, ProblemKind};
 use crate::runtime::feed_log::FeedFault;
 use crate::session::messages::{
@@ -153,6 +154,19 @@ impl From<CostsUnavailable> for Problem {
             CostsUnavailable::Unreachable(owner) => Self::unreachable(detail, &owner.to_string()),
             CostsUnavailable::Refused(refused) => *HttpProblem::from(NodeError::Refused(refused)).0,
             CostsUnavailable::Unreadable(_) => Self::new(ProblemKind::UnknownSession, detail),
+            CostsUnavailable::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {
+                Self::new(ProblemKind::UpdateLost, detail).with_way_out(
+                    "send the lost updates again, in order; those with a `sequence` or `update_id` are applied only once",
+                )
+            }
+            CostsUnavailable::Version(VersionError::NotReached { .. }) => {
+                Self::new(ProblemKind::VersionNotReached, detail)
+                    .with_retry_after(std::time::Duration::from_secs(1))
+                    .with_way_out("set `at_least` to the `system_version` of an acknowledged update of this session")
+            }
+            CostsUnavailable::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
+                .with_retry_after(std::time::Duration::from_secs(1))
+                .with_way_out("retry on another server, or when Redis is reachable again"),
             CostsUnavailable::TooManyPending { .. } => {
                 Self::new(ProblemKind::TooManyChanges, detail)
                     .with_retry_after(std::time::Duration::from_secs(1))

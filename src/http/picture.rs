@@ -4,7 +4,7 @@ use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::Access;
-use crate::http::address::session_of;
+use crate::http::address::{at_least_of, session_of};
 use crate::http::error::HttpProblem;
 use crate::http::negotiation::negotiate;
 use crate::protocol::picture::PictureDocument;
@@ -19,6 +19,7 @@ pub async fn picture(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let session = session_of(&path)?;
+    let access = access.at_least(at_least_of(&request)?);
     let drawn = access.node.picture(session).await.map_err(Problem::from)?;
     let SessionPicture { system_version, unknowns, picture } = drawn;
     let document = PictureDocument::of(session, system_version, unknowns, picture);

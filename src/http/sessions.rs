@@ -7,7 +7,7 @@ use actix_web::web::{Data, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::{Access, Door};
-use crate::http::address::{query_pairs, read_wait, server_of, session_of};
+use crate::http::address::{at_least_of, query_pairs, read_wait, server_of, session_of};
 use crate::http::error::HttpProblem;
 use crate::http::negotiation::{negotiate, stream_format};
 use crate::http::solve_stream::open;
@@ -88,6 +88,7 @@ pub async fn listen(
                     problem.0.kind,
                     ProblemKind::Draining
                         | ProblemKind::OwnerUnreachable
+                        | ProblemKind::LeaseExpired
                         | ProblemKind::ServerMemory
                         | ProblemKind::TooManySessions
                 ) =>
@@ -113,6 +114,7 @@ async fn follow(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     let options = listening_options(&request)?;
+    let access = access.at_least(at_least_of(&request)?);
     // A browser that comes again asks at the address that it was given first.
     let from = last_event(&request, session).map(FrameSequence::next).or(options.from);
     if let Some(from) = from {
@@ -142,6 +144,7 @@ pub async fn status(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
+    let access = access.at_least(at_least_of(&request)?);
     let status = access.node.status(session_of(&path)?).await?;
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
 }
@@ -154,6 +157,7 @@ pub async fn residuals(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
+    let access = access.at_least(at_least_of(&request)?);
     let history = access.node.residuals(session_of(&path)?).await?;
     let body = ResidualCourse::from(&history);
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(body))
@@ -208,9 +212,9 @@ pub async fn livez() -> HttpResponse {
     yes_or_no(true)
 }
 
-/// `GET /readyz`: 503 when it takes no sessions any more.
+/// `GET /readyz`: 503 while the server is shutting down or its lease is expired.
 pub async fn readyz(door: Data<Door>) -> HttpResponse {
-    yes_or_no(door.takes_sessions().await)
+    yes_or_no(door.is_ready().await)
 }
 
 fn yes_or_no(is_so: bool) -> HttpResponse {
@@ -262,6 +266,7 @@ fn listening_options(request: &HttpRequest) -> Result<ListeningOptions, HttpProb
     let mut pairs = query_pairs(request);
     let mut faults = Faults::default();
     let mut from = None;
+    pairs.retain(|(name, _)| name != "at_least");
     for (name, value) in pairs.extract_if(.., |(name, _)| name == "from_sequence") {
         from = value.parse().ok().map(FrameSequence);
         if from.is_none() {
@@ -272,7 +277,7 @@ fn listening_options(request: &HttpRequest) -> Result<ListeningOptions, HttpProb
         if !["include_solution", "flush_interval_ms"].contains(&name.as_str()) {
             faults.push(Fault::of_unknown_parameter(
                 name,
-                "`from_sequence`, `include_solution` or `flush_interval_ms`",
+                "`from_sequence`, `at_least`, `include_solution` or `flush_interval_ms`",
             ));
         }
     }

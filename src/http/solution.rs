@@ -11,7 +11,7 @@ use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use futures_util::stream;
 
 use crate::http::access::Access;
-use crate::http::address::{WAIT_DEFAULT, read_wait};
+use crate::http::address::{WAIT_DEFAULT, read_at_least, read_wait};
 use crate::http::address::{query_pairs, session_of};
 use crate::http::error::HttpProblem;
 use crate::http::negotiation::negotiate;
@@ -35,8 +35,10 @@ struct Asked {
     indices: Option<Vec<u32>>,
     /// The answer may wait so long for a solved system.
     wait: Option<Duration>,
-    /// The version to wait for; without it, the one that is current when the request arrives.
+    /// The version that the session must contain, and the one to wait for unless `settled` is set.
     at_least: Option<SystemVersion>,
+    /// Wait for the version that is current when the request arrives.
+    settled: bool,
 }
 
 /// Answers with `x` and says whether it is solved.
@@ -47,14 +49,14 @@ pub async fn solution(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
     let session = session_of(&path)?;
-    let Asked { indices, wait, at_least } = asked_of(&request)?;
+    let Asked { indices, wait, at_least, settled } = asked_of(&request)?;
+    let (node, chosen) = (access.node.at_least(at_least), indices.as_deref());
     let (reading, is_settled) = match (wait, at_least) {
-        (None, _) => judged(access.node.read(session, None, indices.as_deref()).await?, None),
-        (Some(wait), Some(version)) => judged(
-            access.node.read_solved(session, version, wait, indices.as_deref()).await?,
-            at_least,
-        ),
-        (Some(wait), None) => read_present(&access, session, wait, indices.as_deref()).await?,
+        (None, _) => judged(node.read(session, None, chosen).await?, None),
+        (Some(wait), Some(version)) if !settled => {
+            judged(node.read_solved(session, version, wait, chosen).await?, at_least)
+        }
+        (Some(wait), _) => read_present(&access, session, at_least, wait, chosen).await?,
     };
     access.confirm().await?;
     let x = reading.state.as_ref().map(|state| Arc::clone(&state.x));
@@ -70,26 +72,33 @@ pub async fn solution(
 async fn read_present(
     access: &Access,
     session: SessionId,
+    at_least: Option<SystemVersion>,
     wait: Duration,
     indices: Option<&[u32]>,
 ) -> Result<(Reading, bool), NodeError> {
     let (node, clock) = (&access.node, &access.clock);
-    let status = node.status(session).await?;
-    if status.feeds.is_empty() || status.end_reason.is_some() {
-        let version = status.system_version;
-        return Ok(judged(node.read_solved(session, version, wait, indices).await?, Some(version)));
-    }
-    let began = clock.now();
+    let (checked, began) = (node.at_least(at_least), clock.now());
     let left = || wait.saturating_sub(clock.now().since(began));
-    while let Some(status) = clock.within(left(), Box::pin(node.catch_up(session))).await {
-        let version = status?.system_version;
-        let reading = node.read_solved(session, version, left(), indices).await?;
-        // A later life has greater versions, but may have to read the feeds again.
-        if life_of(reading.status.system_version.0) == life_of(version.0) {
-            return Ok(judged(reading, Some(version)));
+    loop {
+        let mut status = node.status(session).await?;
+        let follows_feeds = !status.feeds.is_empty() && status.end_reason.is_none();
+        if follows_feeds {
+            match clock.within(left(), Box::pin(node.catch_up(session))).await {
+                Some(caught_up) => status = caught_up?,
+                None => return Ok((checked.read(session, None, indices).await?, false)),
+            }
+        }
+        let version = status.system_version.max(at_least.unwrap_or_default());
+        match checked.read_solved(session, version, left(), indices).await {
+            // The caller has not named the lost version, so the new epoch's current version takes its place.
+            Err(error) if error.is_update_lost() && at_least.is_none() => {}
+            // A later epoch has greater versions, but may have to read the feeds again.
+            Ok(reading)
+                if follows_feeds
+                    && life_of(reading.status.system_version.0) != life_of(version.0) => {}
+            reading => return Ok(judged(reading?, Some(version))),
         }
     }
-    Ok((node.read(session, None, indices).await?, false))
 }
 
 /// A reading, and whether it solves this version.
@@ -113,9 +122,6 @@ fn headed(reading: &Reading, is_settled: bool) -> HttpResponseBuilder {
     }
     if let Some(reason) = status.end_reason {
         response.insert_header(("weir-end-reason", reason.as_str()));
-    }
-    if let Some(outdated_ms) = status.outdated_ms {
-        response.insert_header(("weir-outdated-ms", outdated_ms.to_string()));
     }
     if let Some(state) = state {
         response
@@ -175,9 +181,6 @@ fn described(reading: &Reading, is_settled: bool, indices: Option<Vec<u32>>) -> 
     }
     if let Some(obstacle) = &status.obstacle {
         object.text("obstacle", obstacle);
-    }
-    if let Some(outdated_ms) = status.outdated_ms {
-        object.integer("outdated_ms", u64::from(outdated_ms));
     }
     object.integer("iteration", status.iteration).integer("unknowns", status.unknowns as u64);
     if let Some(state) = state {
@@ -257,20 +260,17 @@ fn check_indices(indices: &[u32], unknowns: usize) -> Result<(), Problem> {
 
 fn asked_of(request: &HttpRequest) -> Result<Asked, Problem> {
     let mut faults = Faults::default();
-    let (mut asked, mut is_to_settle) = (Asked::default(), false);
+    let mut asked = Asked::default();
     for (name, value) in query_pairs(request) {
         let mut fault = |expected: &str| faults.push(Fault::of_parameter(&name, expected, &value));
         match (name.as_str(), value.as_str()) {
             ("indices", list) => {
                 read_indices(list, asked.indices.get_or_insert_default(), &mut faults);
             }
-            ("settled", "1" | "true") => is_to_settle = true,
+            ("settled", "1" | "true") => asked.settled = true,
             ("settled", "0" | "false") => {}
             ("settled", _) => fault("`1` or `0`"),
-            ("at_least", version) => match version.parse() {
-                Ok(version) => asked.at_least = Some(SystemVersion(version)),
-                Err(_) => fault("a version of the system"),
-            },
+            ("at_least", version) => asked.at_least = read_at_least(version, &mut faults),
             ("wait_ms", wait) => asked.wait = read_wait(wait, &mut faults),
             _ => {
                 let expected = "`indices`, `settled`, `at_least` or `wait_ms`";
@@ -287,7 +287,7 @@ fn asked_of(request: &HttpRequest) -> Result<Asked, Problem> {
             found: "more".into(),
         });
     }
-    if is_to_settle || asked.at_least.is_some() {
+    if asked.settled || asked.at_least.is_some() {
         asked.wait.get_or_insert(WAIT_DEFAULT);
     }
     match faults.is_empty() {

@@ -12,7 +12,7 @@ use crate::runtime::storage::Peer;
 /// What this server has seen last.
 pub async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    // Every caller has to know where else to go; how much is done there is for those who may know.
+    // Session counts require the `metrics` permission.
     let sessions = match access.node.health().await {
         Err(NodeError::Forbidden(_)) => None,
         health => Some(health?.running_sessions),

@@ -5,6 +5,7 @@ use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::Access;
+use crate::http::address::at_least_of;
 use crate::http::body::{BodyKind, kind_of};
 use crate::http::certificate::certify;
 use crate::http::error::HttpProblem;
@@ -29,6 +30,7 @@ pub async fn verify(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     access.node.require(Right::Read)?;
+    let access = access.at_least(at_least_of(&request)?);
     let (_, encoding) = kind_of(&request, &[BodyKind::Json])?;
     let decode = VerifyRequest::from_json;
     let bytes_of = |text: &[u8]| BYTES_OF_ITEM * items_of(text);

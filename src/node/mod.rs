@@ -6,6 +6,7 @@
 //! is out.
 
 mod agents;
+mod consistency;
 mod drift_detector;
 mod failover_supervisor;
 mod feeds;
@@ -27,7 +28,7 @@ use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context};
 use futures_util::future::{LocalBoxFuture, OptionFuture, join};
 use tokio::sync::Semaphore;
 
-use crate::ids::{NodeId, SessionId, WorkerId};
+use crate::ids::{NodeId, SessionId, SystemVersion, WorkerId};
 pub use crate::node::agents::AgentError;
 use crate::node::agents::Agents;
 use crate::node::drift_detector::DriftDetector;
@@ -147,6 +148,8 @@ pub struct Node {
     caller: Arc<Caller>,
     /// How often the request was relayed for which the node is used.
     hops: u8,
+    /// The version that the session of the request must contain.
+    at_least: Option<SystemVersion>,
     /// What it has done, where that is counted.
     totals: Option<Arc<Totals>>,
 }
@@ -319,9 +322,15 @@ impl Node {
             pictures: Semaphore::new(1),
             agents: Agents::new(config.agents.clone()),
         };
-        let node =
-            Self { parts: Arc::new(parts), caller: Caller::anybody(), hops: 0, totals: None };
+        let node = Self {
+            parts: Arc::new(parts),
+            caller: Caller::anybody(),
+            hops: 0,
+            at_least: None,
+            totals: None,
+        };
         node.supervise_failover(lease);
+        node.watch_lease(lease);
         node
     }
 
@@ -589,7 +598,7 @@ impl Node {
         let status = self.parts.directory.send(GetNodeStatus).await?;
         let store = self.parts.store.as_ref().map(|store| StoreStatus {
             durability: store.durability.as_str(),
-            failing: store.health.is_failing(),
+            failing: store.health.is_failing() || self.outdated_ms().is_some(),
             unreadable_sessions: store.unreadable.load(Ordering::Relaxed),
             restored_sessions: store.restored.load(Ordering::Relaxed),
             warnings: self.store_warnings(),
@@ -625,8 +634,7 @@ impl Node {
         self.parts.store.as_ref()?.health.swarm()
     }
 
-    /// For how long another node may have gone on with the sessions of this one, which cannot reach the store; in
-    /// milliseconds.
+    /// Returns the milliseconds since the lease expired, while another node may have taken over this node's sessions.
     pub fn outdated_ms(&self) -> Option<u32> {
         let now = self.parts.environment.clock.now().since(Moment::default());
         let outdated = self.parts.store.as_ref()?.health.outdated_for(now)?;
@@ -744,9 +752,10 @@ fn session_factory(
     move |mut seed| {
         let order = seed.engine.system().order();
         seed.stream.x_partial_max = seed.stream.x_partial_max.for_order(order);
-        let tenant = seed.tenant.clone();
+        let (tenant, epochs) = (seed.tenant.clone(), seed.epochs());
         let SessionThread { place, inline, detector } = &threads[opened.get() % threads.len()];
         opened.set(opened.get().wrapping_add(1));
+        let is_persisted = seed.checkpoint.is_some();
         let (session, has_left) = (seed.session, Arc::<AtomicBool>::default());
         let mut links = SessionLinks {
             coordinator: None,
@@ -782,6 +791,9 @@ fn session_factory(
         SessionHandle {
             session,
             tenant,
+            is_persisted,
+            epochs,
+            outdated: address.clone().recipient(),
             subscribe: address.clone().recipient(),
             status: address.clone().recipient(),
             solution: address.clone().recipient(),

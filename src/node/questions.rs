@@ -82,7 +82,7 @@ impl Node {
     /// What a session has come to when it solves this version, or when the `patience` is over.
     ///
     /// # Errors
-    /// As [`read`](Self::read).
+    /// As [`read`](Self::read), and a [`VersionError`](crate::policy::epochs::VersionError) if the version was lost.
     pub async fn read_solved(
         &self,
         session: SessionId,
@@ -90,10 +90,11 @@ impl Node {
         patience: Duration,
         indices: Option<&[u32]>,
     ) -> Result<Reading, NodeError> {
-        let solved = self.read(session, Some(version), indices);
+        let node = self.at_least(self.at_least.or(Some(version)));
+        let solved = node.read(session, Some(version), indices);
         match self.parts.environment.clock.within(patience, solved).await {
             Some(read) => read,
-            None => self.read(session, None, indices).await,
+            None => node.read(session, None, indices).await,
         }
     }
 

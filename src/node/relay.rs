@@ -142,10 +142,17 @@ impl Relay {
             leaving,
         });
         let own = Arc::clone(&relay);
-        relay.spawner.spawn(move || async move {
-            first_of(own.draining.begun(), own.meet_newcomers()).await
-        });
+        relay.spawn_until_drain(move || async move { own.meet_newcomers().await });
         Some(relay)
+    }
+
+    /// Runs a background task until the node starts to drain.
+    pub(super) fn spawn_until_drain<F: Future<Output = ()> + 'static>(
+        self: &Arc<Self>,
+        task: impl FnOnce() -> F + Send + 'static,
+    ) {
+        let relay = Arc::clone(self);
+        self.spawner.spawn(move || async move { first_of(relay.draining.begun(), task()).await });
     }
 
     /// A node that is met reads the leases. So the others know this one at once, and take its links if the store fails.
@@ -306,8 +313,12 @@ impl Node {
         peer: Contact,
         task: Task,
     ) -> Result<(Answer, Call), Failure> {
-        let request =
-            Request { caller: Arc::clone(&self.caller), hops: self.hops.saturating_add(1), task };
+        let request = Request {
+            caller: Arc::clone(&self.caller),
+            hops: self.hops.saturating_add(1),
+            at_least: self.at_least,
+            task,
+        };
         let mut call = relay.peers.call(peer, request).await.map_err(|fault| {
             if fault == LinkFault::Refused {
                 relay.store.address.do_send(RevokeLease(peer));

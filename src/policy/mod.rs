@@ -8,6 +8,7 @@ pub mod convergence;
 pub mod correcting;
 pub mod cost_merge;
 pub mod durability;
+pub mod epochs;
 pub mod idempotence;
 pub mod invariants;
 pub mod ownership;

@@ -18,8 +18,8 @@ pub struct Tenure {
     unbroken_since: Duration,
     /// Nothing may be called kept before.
     silent_until: Duration,
-    /// The lease has run out, and it was not looked since what the store has of this node's sessions.
-    is_doubtful: bool,
+    /// When the lease expired, if the ownership of this node's sessions has not been confirmed since.
+    doubtful_since: Option<Duration>,
     has_others: bool,
     /// There were others at some time.
     has_known_others: bool,
@@ -33,7 +33,7 @@ impl Tenure {
             renewed: now,
             unbroken_since: now,
             silent_until: now,
-            is_doubtful: false,
+            doubtful_since: None,
             has_others,
             has_known_others: has_others,
         }
@@ -43,8 +43,10 @@ impl Tenure {
     /// Returns whether it has to be looked at what the store has of this node's sessions.
     pub fn renew(&mut self, sent: Duration, is_anew: bool, has_others: bool) -> bool {
         let has_lapsed = self.has_lapsed(sent);
-        self.is_doubtful |= has_lapsed && (self.has_others || has_others);
-        if self.is_doubtful && (has_lapsed || is_anew) {
+        if has_lapsed && (self.has_others || has_others) {
+            self.doubtful_since.get_or_insert(self.renewed + self.lease);
+        }
+        if self.doubtful_since.is_some() && (has_lapsed || is_anew) {
             self.silent_until = sent + self.lease;
         }
         if has_lapsed || is_anew {
@@ -57,7 +59,7 @@ impl Tenure {
 
     /// After the silence, the store has this node's sessions as they should be, or is given them again.
     pub fn settle(&mut self) {
-        self.is_doubtful = false;
+        self.doubtful_since = None;
     }
 
     /// Whether the lease may have run out.
@@ -65,15 +67,11 @@ impl Tenure {
         now >= self.renewed + self.lease
     }
 
-    /// How long others may have gone on with the sessions of this node.
+    /// Returns the time since the lease expired, if another node may have taken over this node's sessions. A renewal
+    /// alone does not end that state; [`settle`](Self::settle) does.
     pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
-        let since = now.checked_sub(self.renewed + self.lease)?;
-        self.has_others.then_some(since)
-    }
-
-    /// Whether others may have taken up sessions of this node without its knowing.
-    pub fn may_be_replaced(&self, now: Duration) -> bool {
-        self.is_doubtful || self.outdated_for(now).is_some()
+        let expiry = self.has_others.then_some(self.renewed + self.lease);
+        now.checked_sub(self.doubtful_since.or(expiry)?)
     }
 
     /// How long it has to wait before it calls anything kept.
@@ -128,6 +126,9 @@ mod tests {
             assert!(tenure.renew(at(8), false, has_others));
             let silence = if had_others || has_others { LEASE } else { Duration::ZERO };
             assert_eq!(tenure.silence_left(at(8)), silence);
+            assert_eq!(tenure.outdated_for(at(9)), (had_others || has_others).then_some(at(6)));
+            tenure.settle();
+            assert_eq!(tenure.outdated_for(at(9)), None);
         }
     }
 }

@@ -409,6 +409,11 @@ pub struct Heartbeat {
     pub iteration: u64,
     /// Time since the session opened.
     pub uptime_ms: u64,
+    /// Present while the stream may be stale: the lease of the session's server expired this many milliseconds ago, and
+    /// another server may have taken the session over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub outdated_ms: Option<u32>,
 }
 
 /// Something went wrong inside the stream: an RFC 9457 problem as one member of a frame.

@@ -351,8 +351,11 @@ fn write_durability(object: &mut JsonObject<'_>, changed: &DurabilityChanged) {
 }
 
 fn write_heartbeat(object: &mut JsonObject<'_>, heartbeat: &Heartbeat) {
-    let Heartbeat { iteration, uptime_ms } = heartbeat;
+    let Heartbeat { iteration, uptime_ms, outdated_ms } = heartbeat;
     object.integer("iteration", *iteration).integer("uptime_ms", *uptime_ms);
+    if let Some(outdated_ms) = outdated_ms {
+        object.integer("outdated_ms", u64::from(*outdated_ms));
+    }
 }
 
 fn write_error(object: &mut JsonObject<'_>, error: &StreamError) {

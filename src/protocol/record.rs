@@ -17,6 +17,7 @@ use crate::ids::{FrameSequence, SessionId, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
 use crate::policy::announcing::UpdateEvery;
 use crate::policy::cost_merge::CostAggregation;
+use crate::policy::epochs::EpochHistory;
 use crate::policy::idempotence::{AcceptedUpdates, Counted, Forgotten, RecentIds};
 use crate::policy::reports::{CostReport, Reports};
 use crate::policy::roster::Roster;
@@ -39,6 +40,7 @@ pub struct SessionRecord {
     pub is_attached: bool,
     pub options: SolveOptions,
     pub stream: StreamOptions,
+    pub epochs: EpochHistory,
     pub checkpoint: Checkpoint,
 }
 
@@ -125,6 +127,7 @@ struct Additions<'a> {
     /// Absent if it has its default.
     #[serde(skip_serializing_if = "Option::is_none")]
     update_tolerance: Option<f64>,
+    epochs: Cow<'a, EpochHistory>,
 }
 
 /// The same behind a record of updates.
@@ -206,7 +209,8 @@ impl Checkpoint {
 impl SessionRecord {
     /// O(nnz).
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Self { session, tenant, opened_at, is_attached, options, stream, checkpoint } = self;
+        let Self { session, tenant, opened_at, is_attached, options, stream, epochs, checkpoint } =
+            self;
         let Checkpoint { matrix, rhs, x, version, accepted, reports } = checkpoint;
         let pointers = matrix.indptr().into_raw_storage().into();
         let numbers = accepted.numbers().map(|(node, at, counted)| (node.into(), at, counted));
@@ -238,6 +242,7 @@ impl SessionRecord {
             swarm_enabled: stream.swarm_enabled,
             cost_aggregation: stream.cost_aggregation,
             reports: Cow::Borrowed(reports),
+            epochs: Cow::Borrowed(epochs),
         };
         sealed_with(SESSION, &(text, tenant.as_str()), &additions, room)
     }
@@ -282,6 +287,7 @@ impl SessionRecord {
             is_attached: text.is_attached,
             options: text.options.read(additions.update_tolerance)?,
             stream: text.stream.read(&additions),
+            epochs: additions.epochs.into_owned(),
             checkpoint,
         })
     }
@@ -623,6 +629,7 @@ mod tests {
                 linger: Some(Duration::from_secs(9)),
                 ..StreamOptions::default()
             },
+            epochs: EpochHistory::default(),
             checkpoint: Checkpoint {
                 x: rhs.iter().map(|value| value / 3.0).collect(),
                 matrix,

@@ -9,7 +9,7 @@ mod unfinished;
 pub use reply::{Reply, join_request};
 pub use unfinished::Unfinished;
 
-use crate::ids::{FrameSequence, SessionId};
+use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
 use crate::protocol::matrix::unknown_member;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -81,10 +81,12 @@ pub struct Asked {
     /// `None` where it could not be read.
     pub kind: Option<MessageKind>,
     pub request_id: Option<RequestId>,
+    /// The version that the session of the request must contain.
+    pub at_least: Option<SystemVersion>,
 }
 
 impl Asked {
-    /// Reads what every message has, `type` and `request_id`, and passes over the rest. Linear in the text.
+    /// Reads the envelope (`type`, `request_id` and `at_least`) and passes over the rest. Linear in the text.
     ///
     /// # Errors
     /// What could be read of them, and a problem that names every fault.
@@ -100,6 +102,12 @@ impl Asked {
             }
             "request_id" => {
                 asked.request_id = read_request_id(reader)?;
+                Ok(())
+            }
+            "at_least" => {
+                if !reader.null()? {
+                    asked.at_least = reader.integer(0..=u64::MAX)?.map(SystemVersion);
+                }
                 Ok(())
             }
             _ => reader.skip(),
@@ -176,9 +184,14 @@ impl SessionRequest {
     pub fn read(kind: MessageKind, text: &str) -> Result<Self, Problem> {
         let mut members = Members::default();
         let known: &[&'static str] = match kind {
-            MessageKind::Subscribe => {
-                &["type", "request_id", "session_id", "from_sequence", "include_solution"]
-            }
+            MessageKind::Subscribe => &[
+                "type",
+                "request_id",
+                "session_id",
+                "at_least",
+                "from_sequence",
+                "include_solution",
+            ],
             _ => &["type", "request_id", "session_id"],
         };
         let mut reader = JsonReader::new(text, "");
@@ -260,7 +273,9 @@ pub fn read_token(text: &str) -> Result<String, Problem> {
 /// Warnings without those of the members that every message may have, which the readers of bodies do not
 /// know.
 pub fn without_envelope(mut warnings: Vec<Warning>) -> Vec<Warning> {
-    warnings.retain(|warning| !["/type", "/request_id"].contains(&warning.pointer.as_str()));
+    warnings.retain(|warning| {
+        !["/type", "/request_id", "/at_least"].contains(&warning.pointer.as_str())
+    });
     warnings
 }
 

@@ -40,8 +40,8 @@ pub struct SessionStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub obstacle: Option<String>,
-    /// Present while the store does not answer this server, and another one may have gone on with the session: for how
-    /// long, in milliseconds.
+    /// Present while this status may be stale: the lease of the session's server expired this many milliseconds ago, and
+    /// another server may have taken the session over.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub outdated_ms: Option<u32>,
@@ -259,8 +259,7 @@ pub struct SwarmStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub refused_links: Option<RefusedLinks>,
-    /// Present while the store does not answer, and others may have gone on with this server's sessions: for how long, in
-    /// milliseconds.
+    /// Present while other servers may have taken over this server's sessions: the milliseconds since its lease expired.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub outdated_ms: Option<u32>,

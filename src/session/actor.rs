@@ -22,10 +22,10 @@ use crate::session::inline_runs::InlineRuns;
 use crate::session::log::WAITING_EDITS_MAX;
 use crate::session::messages::{
     ApplyCosts, ApplyFeed, AskCertificate, AskEntries, AskMatrix, CostsUnavailable, DriftFound,
-    ForgetKept, FromCoordinator, GetSessionStatus, Keep, KeepDone, ListenerGone, Observe, Park,
-    ProbeRows, QuantumDone, QuestionUnavailable, ReadSolution, RunQuantum, RunSetUp, SessionEnded,
-    SessionGrew, SessionRests, SessionSeed, SetUpDone, SolutionUnavailable, StopSession, Subscribe,
-    ToCoordinator, Verify,
+    ForgetKept, FromCoordinator, GetSessionStatus, Keep, KeepDone, ListenerGone, Observe, Outdated,
+    Park, ProbeRows, QuantumDone, QuestionUnavailable, ReadSolution, RunQuantum, RunSetUp,
+    SessionEnded, SessionGrew, SessionRests, SessionSeed, SetUpDone, SolutionUnavailable,
+    StopSession, Subscribe, ToCoordinator, Verify,
 };
 use crate::session::mistakes::Mistakes;
 use crate::session::question::{Answer, EntriesState, MatrixState, ProbedState, Question};
@@ -378,5 +378,6 @@ inputs! {
     AskCertificate: asked => Input::Certificate(asked);
     FromCoordinator: news => Input::Coordinator(news);
     ApplyFeed: apply => Input::Feed(apply);
+    Outdated: outdated => Input::Outdated(outdated.0);
     Park: _ => Input::Park;
 }

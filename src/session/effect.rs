@@ -74,6 +74,8 @@ pub enum Input {
         stopper: oneshot::Sender<()>,
     },
     Park,
+    /// See [`Outdated`](crate::session::messages::Outdated).
+    Outdated(Option<u32>),
     /// The time of an alarm has come.
     Elapsed(Alarm),
 }

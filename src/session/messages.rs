@@ -14,6 +14,7 @@ use crate::policy::access::{Right, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::correcting::Drift;
 use crate::policy::durability::Persistence;
+use crate::policy::epochs::{EpochHistory, VersionError};
 use crate::policy::idempotence::AcceptedUpdates;
 use crate::policy::reports::Reports;
 use crate::policy::residuals::{Observation, ResidualHistory};
@@ -50,6 +51,7 @@ pub struct Restored {
     pub life: u64,
     /// The version of its system, as it was counted before.
     pub kept_version: SystemVersion,
+    pub epochs: EpochHistory,
     pub accepted: AcceptedUpdates,
     pub reports: Reports,
     /// Its last frame, where it was closed in order: then nobody has missed any.
@@ -74,6 +76,10 @@ pub enum OpenRefused {
 pub struct SessionHandle {
     pub session: SessionId,
     pub tenant: Tenant,
+    /// Whether the session is written to a store, from which another node could take it over.
+    pub is_persisted: bool,
+    pub epochs: EpochHistory,
+    pub outdated: Recipient<Outdated>,
     pub subscribe: Recipient<Subscribe>,
     pub status: Recipient<GetSessionStatus>,
     pub solution: Recipient<ReadSolution>,
@@ -106,6 +112,12 @@ pub struct SessionSeed {
     pub checkpoint: Option<Box<Checkpoint>>,
     /// What this node leaves to its factors and preconditioners. It holds for this life only.
     pub solver_bytes_max: u64,
+}
+
+impl SessionSeed {
+    pub fn epochs(&self) -> EpochHistory {
+        self.restored.as_ref().map(|restored| restored.epochs.clone()).unwrap_or_default()
+    }
 }
 
 // ---- a session and those who ask it -----------------------------------------------------------
@@ -335,11 +347,23 @@ pub enum CostsUnavailable {
     Unreachable(NodeAddress),
     #[error("what is kept of session {0} cannot be gone on with")]
     Unreadable(SessionId),
+    #[error(
+        "the lease of the session's server has expired, so another server may have taken the session over"
+    )]
+    LeaseExpired,
+    #[error(transparent)]
+    Version(#[from] VersionError),
     #[error("{pending} edits already wait for this session, at most {pending_max} may")]
     TooManyPending { pending: usize, pending_max: usize },
     #[error("the node has stopped")]
     Stopped,
 }
+
+/// Node → Session: for how many milliseconds another node may have owned the session; `None` once ownership is
+/// confirmed again.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct Outdated(pub Option<u32>);
 
 /// SessionDirectory → Session: end now. Answered when every listener has got its end frame or gone.
 #[derive(Debug, Clone, Copy, Message)]

@@ -58,7 +58,16 @@ pub fn restore(
     let updates = &kept.updates[..kept.updates.len() - usize::from(closing.is_some())];
     let updates =
         updates_of(session, record.checkpoint.version, updates, &mut record.stream.feeds)?;
-    let SessionRecord { tenant, opened_at, is_attached, options, stream, checkpoint, .. } = record;
+    let SessionRecord {
+        tenant,
+        opened_at,
+        is_attached,
+        options,
+        stream,
+        mut epochs,
+        checkpoint,
+        ..
+    } = record;
     let Checkpoint { matrix, rhs, x, version, mut accepted, mut reports } = checkpoint;
     let system = LinearSystem::new(matrix, rhs).map_err(|faults| {
         RestoreFault::System(faults.first().map_or_else(String::new, ToString::to_string))
@@ -69,6 +78,7 @@ pub fn restore(
             .map_err(|fault| RestoreFault::System(fault.to_string()))?,
     };
     let kept_version = updates.last().map_or(version, |update| update.version);
+    epochs.begin(kept.life, kept_version);
     for UpdateRecord { source, version, delta, report } in updates {
         if let Some(report) = report {
             reports.record(&report, version);
@@ -97,6 +107,7 @@ pub fn restore(
         tenant,
         life: kept.life,
         kept_version,
+        epochs,
         accepted,
         reports,
         closed_with: closing,

@@ -30,6 +30,7 @@ use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::Tenant;
 use crate::policy::convergence::Convergence;
 use crate::policy::durability::{self, AtWork, Durability};
+use crate::policy::epochs::EpochHistory;
 use crate::policy::scheduling::{Demand, INLINE_QUANTUM, Lane, RunLength};
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::protocol::record::Checkpoint;
@@ -66,6 +67,7 @@ const CONSECUTIVE_STATES: u64 = 1;
 pub struct State {
     id: SessionId,
     tenant: Tenant,
+    epochs: EpochHistory,
     limits: Limits,
     stream: StreamOptions,
     /// That of the present input.
@@ -129,6 +131,8 @@ struct Told {
     subscriptions: u64,
     /// One was cut off, and nobody has come since.
     is_listener_awaited: bool,
+    /// The staleness marker of heartbeats.
+    outdated_ms: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -167,6 +171,7 @@ impl State {
     pub fn new(seed: SessionSeed, circumstances: Circumstances<'_>) -> Self {
         let Circumstances { now, wall, config, durability, at_work, validators, draws } =
             circumstances;
+        let epochs = seed.epochs();
         let SessionSeed {
             session,
             tenant,
@@ -214,6 +219,7 @@ impl State {
         Self {
             id: session,
             tenant,
+            epochs,
             limits: Limits {
                 heartbeat_interval: config.heartbeat_interval,
                 quantum: config.quantum,
@@ -278,6 +284,7 @@ impl State {
             Input::Stop { reason, stopper } => self.stop(reason, stopper),
             Input::Certificate(asked) => self.ask_coordinator(asked),
             Input::Coordinator(news) => self.hear_coordinator(news),
+            Input::Outdated(outdated_ms) => self.mark_outdated(outdated_ms),
             Input::Park => self.park(),
             Input::Elapsed(Alarm::Limit) => self.end_soon(self.duration_limit().1),
             Input::Elapsed(Alarm::Heartbeat) => self.beat(),

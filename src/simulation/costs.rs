@@ -210,6 +210,7 @@ impl CostSender {
                 | CostsUnavailable::Refused(_)
                 | CostsUnavailable::Parked
                 | CostsUnavailable::StoreSilent
+                | CostsUnavailable::LeaseExpired
                 | CostsUnavailable::Unsettled
                 | CostsUnavailable::Unreachable(_)
                 | CostsUnavailable::TooManyPending { .. },

@@ -97,7 +97,7 @@ mod tests {
             sequence: FrameSequence(sequence),
             timestamp: Timestamp::default(),
             system_version: SystemVersion(0),
-            body: FrameBody::Heartbeat(Heartbeat { iteration: 0, uptime_ms: 0 }),
+            body: FrameBody::Heartbeat(Heartbeat { iteration: 0, uptime_ms: 0, outdated_ms: None }),
         })
     }
 

@@ -309,7 +309,10 @@ mod tests {
     }
 
     fn heartbeat(sequence: u64) -> Arc<Frame> {
-        frame(sequence, FrameBody::Heartbeat(Heartbeat { iteration: 0, uptime_ms: 0 }))
+        frame(
+            sequence,
+            FrameBody::Heartbeat(Heartbeat { iteration: 0, uptime_ms: 0, outdated_ms: None }),
+        )
     }
 
     fn push(queue: &mut OutboundQueue, frame: Arc<Frame>) -> u64 {

@@ -60,6 +60,9 @@ pub struct Request {
     pub caller: Arc<Caller>,
     /// How often it was relayed, this time included.
     pub hops: u8,
+    /// The version that the session must contain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_least: Option<SystemVersion>,
     pub task: Task,
 }
 
@@ -183,6 +186,19 @@ impl Question {
             | Self::Verify(_)
             | Self::Certificate(_)
             | Self::Picture => Right::Read,
+        }
+    }
+
+    /// Whether it reads the current version instead of waiting for a given one.
+    pub fn is_immediate_read(&self) -> bool {
+        match self {
+            Self::Status
+            | Self::CatchUp
+            | Self::Residuals
+            | Self::Entries(_)
+            | Self::Verify(_)
+            | Self::Picture => true,
+            Self::Read { .. } | Self::Certificate(_) | Self::Costs(_) | Self::Delete => false,
         }
     }
 

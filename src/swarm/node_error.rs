@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::SessionId;
 use crate::policy::access::Right;
+use crate::policy::epochs::VersionError;
 use crate::runtime::feed_log::FeedFault;
 use crate::runtime::storage::{NodeAddress, StorageFault};
 use crate::session::messages::{
@@ -50,10 +51,27 @@ impl NodeError {
         matches!(self, Self::Elsewhere { .. }) || *self == CostsUnavailable::Parked.into()
     }
 
+    /// Whether the node has refused the request because it may no longer own the session.
+    pub fn is_lease_expired(&self) -> bool {
+        *self == CostsUnavailable::LeaseExpired.into()
+    }
+
+    /// Whether the version that the request requires is known to be lost.
+    pub fn is_update_lost(&self) -> bool {
+        use {CostsUnavailable::Version, QuestionUnavailable::Session};
+        matches!(self, Self::Unavailable(Session(Version(VersionError::Lost { .. }))))
+    }
+
     /// Whether the node is at its end, so that another one may go on with the session.
     pub fn is_draining(&self) -> bool {
         matches!(self, Self::Refused(OpenRefused::Draining) | Self::Stopped)
             || *self == CostsUnavailable::Draining.into()
+    }
+}
+
+impl From<VersionError> for NodeError {
+    fn from(error: VersionError) -> Self {
+        CostsUnavailable::Version(error).into()
     }
 }
 

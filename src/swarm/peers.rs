@@ -308,7 +308,7 @@ mod tests {
         for (task, fault) in
             [(Task::Introduce, Some(LinkFault::OtherVersion(1))), (Task::TellRoom, None)]
         {
-            let request = Request { caller: Caller::anybody(), hops: 1, task };
+            let request = Request { caller: Caller::anybody(), hops: 1, at_least: None, task };
             assert_eq!(
                 peers.call(Contact { address, key: PublicKey([0; 32]) }, request).await.err(),
                 fault

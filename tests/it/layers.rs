@@ -122,8 +122,9 @@ fn actors_of_a_node_never_name_each_other() {
     let mut breaches = Vec::new();
     for source in sources().into_iter().filter(|source| source.layer == "node") {
         // Who is connected to whom is told in `mod.rs`. Some more files are parts of the node itself, and no actors.
-        let is_actor =
-            |own: &String| !["agents", "feeds", "questions", "relay"].contains(&own.as_str());
+        let is_actor = |own: &String| {
+            !["agents", "consistency", "feeds", "questions", "relay"].contains(&own.as_str())
+        };
         let Some(own) = source.inside().filter(is_actor) else { continue };
         for (number, line) in source.lines() {
             for named in names_after(line, "crate::node::") {

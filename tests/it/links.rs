@@ -99,7 +99,7 @@ impl Link {
 }
 
 fn asking(call: u64, task: Task) -> Message {
-    Message::Ask(CallId(call), Request { caller: Caller::anybody(), hops: 1, task })
+    Message::Ask(CallId(call), Request { caller: Caller::anybody(), hops: 1, at_least: None, task })
 }
 
 fn piece(bytes: &[u8]) -> Vec<u8> {

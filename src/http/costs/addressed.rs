@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use actix_web::HttpRequest;
 
-use crate::http::address::{query_pairs, read_wait};
-use crate::ids::{SessionId, UpdateKey, UpdateSource};
+use crate::http::address::{query_pairs, read_at_least, read_wait};
+use crate::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
 use crate::protocol::costs::NAME_BYTES_MAX;
 use crate::protocol::json::{Fault, Faults};
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -20,6 +20,8 @@ pub struct Addressed {
     pub source: Option<UpdateSource>,
     /// How long the answer may wait until what was accepted is solved.
     pub wait: Option<Duration>,
+    /// The updates are applied only if this version has not been lost.
+    pub at_least: Option<SystemVersion>,
 }
 
 /// Which lines of a stream are answered.
@@ -38,12 +40,10 @@ pub fn addressed(request: &HttpRequest, session: Option<SessionId>) -> Result<Ad
     let mut faults = Faults::default();
     let (mut node, mut sequence) = (None, None);
     for (name, value) in query_pairs(request) {
-        if name == "wait_ms" {
-            addressed.wait = read_wait(&value, &mut faults);
-            continue;
-        }
         let mut fault = |expected: &str| faults.push(Fault::of_parameter(&name, expected, &value));
         match (name.as_str(), value.as_str()) {
+            ("wait_ms", wait) => addressed.wait = read_wait(wait, &mut faults),
+            ("at_least", version) => addressed.at_least = read_at_least(version, &mut faults),
             ("session_id", _) if session.is_some() => fault("nothing: the path names the session"),
             ("session_id", id) => match id.parse() {
                 Ok(id) => addressed.session = Some(id),
@@ -61,14 +61,17 @@ pub fn addressed(request: &HttpRequest, session: Option<SessionId>) -> Result<Ad
                 Err(_) => fault("a whole number from 0"),
             },
             _ => {
-                let expected =
-                    "`session_id`, `source_node`, `sequence`, `acknowledge` or `wait_ms`";
+                let expected = "`session_id`, `source_node`, `sequence`, `at_least`, `acknowledge` or `wait_ms`";
                 faults.push(Fault::of_unknown_parameter(&name, expected));
             }
         }
     }
     if sequence.is_some() && node.is_none() {
         faults.push(Fault::of_parameter("source_node", "who numbers its updates", "nothing"));
+    }
+    if addressed.at_least.is_some() && addressed.session.is_none() {
+        let expected = "the session whose version `at_least` names";
+        faults.push(Fault::of_parameter("session_id", expected, "nothing"));
     }
     addressed.source =
         node.zip(sequence).map(|(node, key)| UpdateSource { node, key, sent_at: None });

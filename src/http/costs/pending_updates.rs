@@ -218,6 +218,7 @@ impl PendingUpdates {
                     | CostsUnavailable::Unsettled
                     | CostsUnavailable::Parked
                     | CostsUnavailable::StoreSilent
+                    | CostsUnavailable::LeaseExpired
                     | CostsUnavailable::Refused(OpenRefused::Overloaded(_))
             )
         {

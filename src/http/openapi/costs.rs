@@ -74,6 +74,7 @@ fn change(path: &'static str, name: &str, summary: &str) -> Operation {
         )
         .parameter("query", "source_node", "Who sends an update that is an archive of arrays.", name_schema)
         .parameter("query", "sequence", "Its number there: sent again, it counts once.", number)
+        .at_least("Keeps updates in order across a failover: set it to the version of your previous update.")
         .parameter("query", "acknowledge", "Which lines of a stream are answered.", acknowledge)
         .parameter(
             "query",

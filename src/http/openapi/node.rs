@@ -28,7 +28,7 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
                 "For whoever sends it requests. Nobody needs a key for it.",
             )
             .answers(200, "It does", text())
-            .answers(503, "It is shutting down", text()),
+            .answers(503, "It is shutting down, or its lease has expired", text()),
         get("/api/v1/health", "getHealth")
             .needs(Right::Metrics)
             .says(is_well, how_well)

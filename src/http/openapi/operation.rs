@@ -7,7 +7,7 @@ use crate::protocol::problem::ProblemKind;
 use crate::protocol::schema::reference;
 
 /// Problems that any request may have: some are the client's, the others are the server's.
-const ALWAYS: [ProblemKind; 7] = [
+const ALWAYS: [ProblemKind; 8] = [
     ProblemKind::HttpsRequired,
     ProblemKind::UnknownHost,
     ProblemKind::Internal,
@@ -15,6 +15,7 @@ const ALWAYS: [ProblemKind; 7] = [
     ProblemKind::StoreUnavailable,
     ProblemKind::SessionElsewhere,
     ProblemKind::OwnerUnreachable,
+    ProblemKind::LeaseExpired,
 ];
 
 /// An operation that is being described.
@@ -66,6 +67,25 @@ impl Operation {
         let parameters = self.members.entry("parameters").or_insert_with(|| json!([]));
         parameters.as_array_mut().expect("made above").push(parameter);
         self
+    }
+
+    /// Adds the parameter `at_least` and its errors. `effect` is the first sentence of its description.
+    pub fn at_least(self, effect: &str) -> Self {
+        let description = format!(
+            "{effect} If the update of this version was lost in a restart or failover, the request fails with \
+             `update-lost`."
+        );
+        let version = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
+        self.parameter("query", "at_least", &description, version).problems(&[
+            ProblemKind::InvalidQuery,
+            ProblemKind::UpdateLost,
+            ProblemKind::VersionNotReached,
+        ])
+    }
+
+    /// The same for a read that does not wait.
+    pub fn reads_your_writes(self) -> Self {
+        self.at_least("Read the session only if it contains this version.")
     }
 
     /// The last parameter is a list with commas between its items.

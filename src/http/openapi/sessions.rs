@@ -34,6 +34,7 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
     let read = |path, name| {
         Operation::new("get", path, name, SESSIONS)
             .needs(Right::Read)
+            .reads_your_writes()
             .problems(&[UnknownSession, NotAcceptable])
     };
     vec![
@@ -102,6 +103,7 @@ fn listen(components: &mut Components) -> Operation {
             "The facts so far, then what follows. With `Last-Event-ID` or `from_sequence` only what was \
              missed since, or a `snapshot` and a `gap` where that is no longer kept.",
         )
+        .reads_your_writes()
         .parameter("query", "from_sequence", "The first frame that is wanted.", number)
         .parameter(
             "query",
@@ -129,12 +131,11 @@ fn listen(components: &mut Components) -> Operation {
 
 fn certificate(components: &mut Components) -> Operation {
     let flag = || json!({ "type": "string", "enum": ["1", "true", "0", "false"] });
-    let version = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
     let patience = format!("How long to wait at most; {} by default.", WAIT_DEFAULT.as_millis());
     Operation::new("get", "/api/v1/sessions/{id}/certificate", "getCertificate", SESSIONS).needs(Right::Read)
 .says("The latest certificate", "A statement about a solved state that a quorum of validators has signed. The first one is waited for.")
 .parameter("query", "settled", "Wait for one of the version that is current now.", flag())
-.parameter("query", "at_least", "Wait for one of this version or a later one.", version)
+.at_least("Wait for one of this version or a later one.")
 .parameter("query", "wait_ms", &patience, wait())
 .parameter("query", "include_solution", "Whether it comes with its `x`.", flag())
 .answers(200, "The certificate", [("application/json", components.add::<Certificate>(), None)])
@@ -174,12 +175,7 @@ fn solution(components: &mut Components) -> Operation {
             "Wait until the version that is current now is solved.",
             json!({ "type": "string", "enum": ["1", "true", "0", "false"] }),
         )
-        .parameter(
-            "query",
-            "at_least",
-            "Wait until this version or a later one is solved.",
-            json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX }),
-        )
+        .at_least("Wait until this version or a later one is solved.")
         .parameter(
             "query",
             "wait_ms",
@@ -222,11 +218,6 @@ fn solution_document(components: &mut Components) -> Value {
             "type": "string",
             "description": "What keeps the system from being solved before it is changed again.",
         },
-        "outdated_ms": said(
-            &whole,
-            "Present while the store does not answer this server, and another one may have gone on with the session: for \
-             how long.",
-        ),
         "residual_norm": {
             "type": "number", "description": "`‖b − A x‖₂` of the present system, true.",
         },

@@ -49,6 +49,7 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
     vec![
         Operation::new("post", "/api/v1/entries", "getEntries", TOOLS)
             .needs(Right::Read)
+            .reads_your_writes()
             .says(
                 "Some entries only",
                 "Entries of the solution of a system, or of a live session, each with its bound and what \
@@ -64,6 +65,7 @@ pub fn describe(components: &mut Components) -> Vec<Operation> {
             .problems(&OF_SOLVES),
         Operation::new("post", "/api/v1/verify", "verify", TOOLS)
             .needs(Right::Read)
+            .reads_your_writes()
             .says(
                 "Check a state",
                 "Rows of a session's state are looked at afresh: `bᵢ − aᵢ·x` from what is stored. \

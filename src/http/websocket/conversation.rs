@@ -430,6 +430,10 @@ impl Conversation {
                 }
             }
         };
+        // A batch has one precondition.
+        if self.costs_asked.last().is_some_and(|last| last.at_least != asked.at_least) {
+            self.apply_costs().await?;
+        }
         self.costs.push(None, read);
         self.costs_asked.push(asked);
         match self.costs.has_room() {
@@ -445,7 +449,8 @@ impl Conversation {
         }
         let (costs, asked) =
             (std::mem::take(&mut self.costs), std::mem::take(&mut self.costs_asked));
-        let answered = costs.work_in(&self.line.access(), PATIENCE).await;
+        let access = self.line.access().at_least(asked.first().and_then(|first| first.at_least));
+        let answered = costs.work_in(&access, PATIENCE).await;
         for (asked, (_, mut receipt, answer)) in asked.into_iter().zip(answered) {
             receipt.warnings = without_envelope(receipt.warnings);
             let mut text = Vec::with_capacity(160);
@@ -515,7 +520,7 @@ impl Line {
             self.access().count()?;
             let mut request = self.shared.intake.decode_piece(decode).await??;
             request.warnings = without_envelope(request.warnings);
-            verify::check(&self.access(), request).await
+            verify::check(&self.access().at_least(asked.at_least), request).await
         };
         match checked.await {
             Ok(mut document) => {
@@ -542,7 +547,7 @@ impl Line {
             Ok(request) => request,
             Err(problem) => return self.refuse(&asked, problem).await,
         };
-        let node = self.access().node;
+        let node = self.access().node.at_least(asked.at_least);
         match node.subscribe(session, include_solution, from_sequence, &self.socket).await {
             Ok(frames) => self.follow(&asked, session, frames, &warnings).await,
             Err(error) => self.refuse(&asked, *HttpProblem::from(error).0).await,

@@ -377,7 +377,11 @@ mod tests {
                 sequence: FrameSequence(7),
                 timestamp: Timestamp::default(),
                 system_version: SystemVersion(0),
-                body: FrameBody::Heartbeat(Heartbeat { iteration: 3, uptime_ms: 1 }),
+                body: FrameBody::Heartbeat(Heartbeat {
+                    iteration: 3,
+                    uptime_ms: 1,
+                    outdated_ms: None,
+                }),
             };
             let node = NodeId(1);
             sender.send(&Arc::new(Announcement::new(vec![Arc::new(frame)])), node);

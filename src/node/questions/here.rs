@@ -35,6 +35,9 @@ impl Node {
         question: Question,
     ) -> Reply {
         self.require(question.right())?;
+        if self.at_least.is_some() && question.is_immediate_read() {
+            self.find_reached(session).await?;
+        }
         Ok(match question {
             Question::Status => Answer::Status(Box::new(self.status_here(session).await?)),
             Question::CatchUp => {
@@ -42,7 +45,7 @@ impl Node {
                 Answer::Status(Box::new(self.completed(status)))
             }
             Question::Residuals => {
-                let handle = self.find(Right::Read, session).await?;
+                let handle = self.find_consistent(Right::Read, session).await?;
                 Answer::Residuals(handle.residuals.send(GetResiduals(session)).await?)
             }
             Question::Read { solves, indices } => {
@@ -52,7 +55,7 @@ impl Node {
                 if updates.iter().any(|update| update.report.is_some()) {
                     updates = Box::pin(self.with_authors(session, updates)).await?;
                 }
-                let handle = self.find(Right::Change, session).await?;
+                let handle = self.find_consistent(Right::Change, session).await?;
                 Answer::Verdicts(ApplyCosts::send(updates, &handle.costs).await?)
             }
             Question::Entries(asked) => {
@@ -86,10 +89,10 @@ impl Node {
         F: Future<Output = Result<Result<T, QuestionUnavailable>, MailboxError>>,
     {
         loop {
-            let handle = self.find(Right::Read, session).await?;
+            let handle = self.find_consistent(Right::Read, session).await?;
             match ask(&handle).await? {
                 Err(QuestionUnavailable::Session(CostsUnavailable::Parked)) => {}
-                answered => return Ok(answered?),
+                answered => return self.check_lease(&handle).and(answered.map_err(Into::into)),
             }
         }
     }
@@ -141,10 +144,10 @@ impl Node {
         indices: Option<Vec<u32>>,
     ) -> Result<Reading, NodeError> {
         let Reading { status, mut state } = loop {
-            let handle = self.find(Right::Read, session).await?;
+            let handle = self.find_consistent(Right::Read, session).await?;
             match handle.solution.send(ReadSolution { solves }).await? {
                 Err(SolutionUnavailable::Parked) => {}
-                read => break read?,
+                read => break self.check_lease(&handle).and(read.map_err(Into::into))?,
             }
         };
         if let Some((state, indices)) = state.as_mut().zip(indices) {

@@ -14,6 +14,7 @@ use crate::node::relay::streams::Source;
 use crate::node::relay::{Failure, Relay};
 use crate::node::{NewSession, Node, Opened};
 use crate::policy::admission::Overload;
+use crate::policy::epochs::EpochHistory;
 use crate::protocol::record::{Checkpoint, SessionRecord};
 use crate::protocol::warning::Warning;
 use crate::runtime::storage::{Contact, NodeAddress, Peer};
@@ -73,9 +74,18 @@ impl Node {
         let include_solution = stream.include_solution;
         let write = move || {
             let (session, options) = (SessionId::from_bits(0), engine.options().clone());
-            let checkpoint = as_asked(*engine);
-            SessionRecord { session, tenant, opened_at, is_attached, options, stream, checkpoint }
-                .to_bytes()
+            let (epochs, checkpoint) = (EpochHistory::default(), as_asked(*engine));
+            SessionRecord {
+                session,
+                tenant,
+                opened_at,
+                is_attached,
+                options,
+                stream,
+                epochs,
+                checkpoint,
+            }
+            .to_bytes()
         };
         let record = self.parts.environment.aside(write).await.map_err(|_| NodeError::Stopped)?;
         let record = Arc::new(ByteBuf::from(record));

@@ -184,7 +184,10 @@ impl<'a> Search<'a> {
         }
         let error = match failure {
             Failure::Here(error) if error.has_moved() && !self.is_without_links(&error) => error,
+            Failure::Here(error) if error.is_lease_expired() && self.may_recover_soon() => error,
             Failure::Here(error) => return Err(error),
+            // Its successor may be this node.
+            Failure::There(_, error) if error.is_lease_expired() => error,
             Failure::There(_, NodeError::UnknownSession(_)) if !self.was_denied => {
                 self.was_denied = true;
                 relay.forget_owner(session);
@@ -211,6 +214,12 @@ impl<'a> Search<'a> {
         }
         self.pause = (2 * self.pause).max(FIRST_PAUSE).min(lease / 10);
         Ok(())
+    }
+
+    /// Whether this node's lease expired only recently, as after a pause. During a longer outage requests fail at once.
+    fn may_recover_soon(&self) -> bool {
+        let outdated = self.node.outdated_ms().unwrap_or_default();
+        Duration::from_millis(outdated.into()) < self.relay.endpoint.lease
     }
 
     /// Whether the owner is of the version before links. Its clients have to go there themselves.

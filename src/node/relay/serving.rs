@@ -57,8 +57,9 @@ impl Node {
         let Some(peer) = relay.holder_of(key).await else {
             return relay.endpoint.note_end(None, &LinkFault::UnknownKey);
         };
-        let answer = |Request { caller, hops, task }, asker| {
-            let (node, relay) = (Self { caller, hops, ..self.clone() }, Arc::clone(relay));
+        let answer = |Request { caller, hops, at_least, task }, asker| {
+            let (node, relay) =
+                (Self { caller, hops, at_least, ..self.clone() }, Arc::clone(relay));
             actix_rt::spawn(async move { node.serve_call(&relay, task, asker).await });
         };
         let fault = answer_calls(&relay.endpoint, stream, relay.leaving.begun(), answer).await;
@@ -91,7 +92,7 @@ impl Node {
         match task {
             Task::Answer(session, question) => self.answer_peer(relay, session, question).await,
             Task::Follow(subscription) => {
-                let handle = self.find_to_follow(subscription).await?;
+                let handle = self.find_reached(subscription.session).await?;
                 let (listener, frames) = self.channel(&ClientSocket::at_another_node())?;
                 self.attach(Source::Here(handle), subscription, listener).await?;
                 *followed = Some(frames);

@@ -14,15 +14,12 @@ use crate::node::Node;
 use crate::node::relay::search::{Owner, Search};
 use crate::node::relay::{Failure, Relay};
 use crate::policy::access::Right;
-use crate::policy::durability::life_of;
 use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::EndReason;
 use crate::runtime::event::{Event, ListenerLeft};
 use crate::runtime::mistake::Mistake;
-use crate::runtime::moment::Moment;
-use crate::runtime::storage::StorageFault;
 use crate::runtime::tasks::first_of;
-use crate::session::messages::{GetSessionStatus, OpenRefused, SessionHandle, Subscribe};
+use crate::session::messages::{OpenRefused, SessionHandle, Subscribe};
 use crate::session::watching::until_it_has_gone;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender};
 use crate::stream::outbound_queue::FrameBatch;
@@ -66,7 +63,8 @@ impl Node {
         subscription: Subscription,
     ) -> FrameReceiver {
         let Some(relay) = self.parts.relay.clone() else { return frames };
-        let (node, waited_for) = (self.clone(), relay.draining.hold());
+        // Within a stream, the `restored` frame reports lost updates.
+        let (node, waited_for) = (self.at_least(None), relay.draining.hold());
         let resume = move |position, listener| {
             let _as_long_as_the_stream = &waited_for;
             let (node, own) = (node.clone(), Arc::clone(&relay));
@@ -79,7 +77,7 @@ impl Node {
 
     async fn find_source(&self, subscription: Subscription) -> Result<Source, NodeError> {
         let session = subscription.session;
-        let here = async || self.find_to_follow(subscription).await.map(Source::Here);
+        let here = async || self.find_reached(session).await.map(Source::Here);
         let Some(relay) = &self.parts.relay else { return here().await };
         let mut search = Search::new(self, relay, session);
         loop {
@@ -96,24 +94,6 @@ impl Node {
                 Err(failure) => search.go_on_after(failure).await?,
             }
         }
-    }
-
-    /// A session of this node, unless the listener has had frames of a later life and this node may have been replaced.
-    /// The stream would go backwards then.
-    pub(super) async fn find_to_follow(
-        &self,
-        subscription: Subscription,
-    ) -> Result<Arc<SessionHandle>, NodeError> {
-        let handle = self.find(Right::Read, subscription.session).await?;
-        let now = self.parts.environment.clock.now().since(Moment::default());
-        if let Some(from) = subscription.from
-            && self.swarm().is_some_and(|swarm| swarm.tenure.may_be_replaced(now))
-            && life_of(from.0)
-                > life_of(handle.status.send(GetSessionStatus).await?.system_version.0)
-        {
-            return Err(StorageFault::new("the lease of the session's node has run out").into());
-        }
-        Ok(handle)
     }
 
     /// Begins a stretch.

@@ -172,7 +172,7 @@ impl Relay {
 
     /// Asks on behalf of no client.
     async fn ask(&self, peer: Contact, task: Task) -> Option<Answer> {
-        let request = Request { caller: Caller::anybody(), hops: 1, task };
+        let request = Request { caller: Caller::anybody(), hops: 1, at_least: None, task };
         self.peers.call(peer, request).await.ok()?.reply().await.ok()?.ok()
     }
 }

@@ -31,6 +31,8 @@ pub enum ProblemKind {
     StaleCosts,
     UpdateNameTaken,
     UpdateTooOld,
+    UpdateLost,
+    VersionNotReached,
     ReportedCosts,
     UnknownAgent,
     InvalidSignature,
@@ -55,6 +57,7 @@ pub enum ProblemKind {
     OutcomeUnknown,
     SessionElsewhere,
     OwnerUnreachable,
+    LeaseExpired,
     NotCertified,
     NoQuorum,
     TooManyFeeds,
@@ -75,7 +78,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 62] = [
+    pub const ALL: [Self; 65] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -98,6 +101,8 @@ impl ProblemKind {
         Self::StaleCosts,
         Self::UpdateNameTaken,
         Self::UpdateTooOld,
+        Self::UpdateLost,
+        Self::VersionNotReached,
         Self::ReportedCosts,
         Self::UnknownAgent,
         Self::InvalidSignature,
@@ -122,6 +127,7 @@ impl ProblemKind {
         Self::OutcomeUnknown,
         Self::SessionElsewhere,
         Self::OwnerUnreachable,
+        Self::LeaseExpired,
         Self::NotCertified,
         Self::NoQuorum,
         Self::TooManyFeeds,
@@ -335,6 +341,21 @@ impl ProblemKind {
                  This one is older than those by its `sequence` or its `timestamp`. Nothing of it was applied. If \
                  it never was accepted, send it under a later one.",
             ),
+            Self::UpdateLost => (
+                "update-lost",
+                409,
+                "The update was lost",
+                "The version in `at_least` was acknowledged but not yet durable when the session was restored after \
+                 a crash or failover. The request had no effect. Send the lost updates again, in order. With \
+                 `--durability sync`, updates are durable before they are acknowledged.",
+            ),
+            Self::VersionNotReached => (
+                "version-not-reached",
+                409,
+                "The session has not reached this version",
+                "The version in `at_least` is later than the session's version on this server. The request had no \
+                 effect. Retry after `Retry-After`, and check that the version belongs to this session.",
+            ),
             Self::ReportedCosts => (
                 "reported-costs",
                 409,
@@ -516,6 +537,13 @@ impl ProblemKind {
                 "The server that `owner` names holds its lease, but does not answer this one. No update was applied. \
                  Try again, or at another server. If it lasts, see that the servers reach each other at the \
                  addresses in `GET /api/v1/swarm`.",
+            ),
+            Self::LeaseExpired => (
+                "lease-expired",
+                503,
+                "The server may no longer own the session",
+                "The server could not renew its lease in Redis, so its copy of the session may be stale. No update \
+                 was applied. Retry, preferably on another server. If all servers return this error, Redis is down.",
             ),
             Self::TooManyFeeds => (
                 "too-many-feeds",

@@ -79,6 +79,7 @@ mod tests {
         let asked = Asked {
             kind: Some(MessageKind::Subscribe),
             request_id: Some(RequestId::Text("a\"b".into())),
+            at_least: None,
         };
         let text =
             |reply: Reply, asked: &Asked| String::from_utf8(reply.to_json(asked, &[])).unwrap();

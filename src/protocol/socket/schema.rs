@@ -51,6 +51,11 @@ fn envelope(kind: MessageKind) -> Value {
         "properties": {
             "type": words([kind.as_str()]),
             "request_id": said(&id, "Is repeated by the answer."),
+            "at_least": said(
+                &or_null(number),
+                "For `subscribe`, `verify`, `cost_update` and `cost_report`: fail with `update-lost` if the update of \
+                 this version was lost.",
+            ),
         },
         "required": ["type"],
     })

@@ -92,6 +92,7 @@ impl State {
             is_attached: self.is_attached,
             options: options.clone(),
             stream: self.stream.clone(),
+            epochs: self.epochs.clone(),
             checkpoint,
         };
         self.log.keep_session(record, self.now, &mut self.effects);

@@ -70,14 +70,28 @@ impl State {
             next = self.limits.heartbeat_interval;
         }
         if next.is_zero() {
-            let uptime_ms = self.uptime().as_millis() as u64;
-            let iteration = self.progress.iteration;
-            self.announce(vec![FrameBody::Heartbeat(Heartbeat { iteration, uptime_ms })]);
+            self.announce_heartbeat();
             self.record(Event::HeartbeatSent { session: self.id });
             self.check_at_rest();
             next = self.limits.heartbeat_interval;
         }
         self.effects.push(Effect::Wake(Alarm::Heartbeat, next));
+    }
+
+    /// Reports to subscribers at once that their state may be stale, or that it is current again.
+    pub(super) fn mark_outdated(&mut self, outdated_ms: Option<u32>) {
+        self.told.outdated_ms = outdated_ms;
+        if self.told.listeners > 0 && !self.has_ended() {
+            self.announce_heartbeat();
+        }
+    }
+
+    fn announce_heartbeat(&mut self) {
+        self.announce(vec![FrameBody::Heartbeat(Heartbeat {
+            iteration: self.progress.iteration,
+            uptime_ms: self.uptime().as_millis() as u64,
+            outdated_ms: self.told.outdated_ms,
+        })]);
     }
 
     pub(super) fn part(&mut self, subscription: SubscriptionId, cause: ListenerLeft) {

@@ -32,4 +32,5 @@ mod streaming;
 pub mod swarm;
 pub mod systems;
 mod tls;
-mod websocket;
+mod waits;
+pub mod websocket;

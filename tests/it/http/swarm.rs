@@ -3,12 +3,13 @@
 mod account;
 pub mod certificates;
 mod clients;
+mod consistency;
 mod faults;
 mod feeds;
 mod growth;
 mod memory;
 mod moving;
-mod node;
+pub mod node;
 mod proxy;
 mod relaying;
 mod reports;
@@ -21,7 +22,7 @@ use weir::runtime::clock::Clock;
 
 use crate::http::client::get;
 use crate::http::process::Process;
-use crate::http::swarm::node::{IDENTITY, Node, QUICK, named};
+use crate::http::swarm::node::{IDENTITY, Node, named};
 use crate::storage::Redis;
 
 #[test]
@@ -45,11 +46,11 @@ fn a_change_is_not_called_pending_while_the_redis_stands_still() {
 }
 
 #[test]
-fn without_the_redis_changes_are_refused_where_others_may_go_on_and_solutions_say_how_old_they_may_be()
- {
+fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     let mut redis = Redis::start();
-    let [node, _other] = [QUICK; 2].map(|flags| Node::start(&redis, flags));
+    let [node, other] = ["--durability sync --lease 1s"; 2].map(|flags| Node::start(&redis, flags));
     node.await_nodes(2);
+    other.await_nodes(2);
     let session = node.open(IDENTITY);
     redis.kill();
     let clock = Clock::system();
@@ -58,12 +59,17 @@ fn without_the_redis_changes_are_refused_where_others_may_go_on_and_solutions_sa
     assert_eq!(problem["type"], "/problems/outcome-unknown", "{problem}");
     let waited = clock.now().since(asked);
     assert!(waited < Duration::from_secs(10), "{waited:?}");
-    let state = get(node.address, &format!("{session}/solution")).json();
-    assert!(state["outdated_ms"].as_u64().unwrap() > 0, "{state}");
+    let problem = get(node.address, &format!("{session}/solution")).json();
+    assert_eq!(problem["type"], "/problems/lease-expired", "{problem}");
+    assert_eq!([&node, &other].map(|it| get(it.address, "/readyz").status), [503; 2]);
+    // No other node can take over a session that is not persisted.
+    let unpersisted = node.open(&IDENTITY.replace("true", "false"));
+    assert_eq!(get(node.address, &format!("{unpersisted}/solution")).status, 200);
     redis.go_on();
     // It has counted, and is kept by now.
     let answer = node.served(|| node.add(&session, named(1))).json();
     assert_eq!((&answer["status"], &answer["durability"]), (&"duplicate".into(), &"kept".into()));
+    assert_eq!([&node, &other].map(|it| it.get("/readyz").status), [200; 2]);
 }
 
 /// What a server says when it starts with these flags, and its exit code if it ends.

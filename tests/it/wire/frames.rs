@@ -203,7 +203,7 @@ fn bodies() -> Vec<FrameBody> {
             converged: false,
             x: Arc::new(vec![]),
         }),
-        FrameBody::Heartbeat(Heartbeat { iteration: 55, uptime_ms: 15_000 }),
+        FrameBody::Heartbeat(Heartbeat { iteration: 55, uptime_ms: 15_000, outdated_ms: None }),
         FrameBody::Error(StreamError {
             kind: ProblemKind::Internal,
             detail: "a worker failed".into(),

@@ -34,10 +34,15 @@ pub struct Node {
 impl Node {
     /// `flags` are separated by spaces.
     pub fn start(redis: &Redis, flags: &str) -> Self {
+        Self::with_store(&redis.address(), flags)
+    }
+
+    /// Starts a node that reaches Redis at this URL.
+    pub fn with_store(store: &str, flags: &str) -> Self {
         let ports = [reserve_port(), reserve_port()];
         let [address, advertised] =
             ports.each_ref().map(|port| port.local_addr().unwrap().as_socket().unwrap());
-        let flags = format!("--store {} --advertise {advertised} {flags}", redis.address());
+        let flags = format!("--store {store} --advertise {advertised} {flags}");
         let (proxy, process) = launch(address, advertised, &flags);
         Self { process, address, advertised, proxy, flags, _ports: ports }
     }

@@ -1,0 +1,81 @@
+//! Read-your-writes: the checks that a request passes on the session's owner before it reaches the session.
+//!
+//! A node whose lease has expired cannot tell whether it alone is cut off from the store or all nodes are. It therefore
+//! stops serving its persisted sessions until the store has confirmed that it still owns them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::ids::{SessionId, SystemVersion};
+use crate::node::messages::ListSessions;
+use crate::node::{Node, NodeError};
+use crate::policy::access::Right;
+use crate::policy::epochs::VersionError;
+use crate::runtime::mistake::Mistake;
+use crate::session::messages::{CostsUnavailable, GetSessionStatus, Outdated, SessionHandle};
+
+impl Node {
+    /// Returns a view of the node whose reads and updates fail unless their session contains `version`.
+    #[must_use]
+    pub fn at_least(&self, version: Option<SystemVersion>) -> Self {
+        Self { at_least: version, ..self.clone() }
+    }
+
+    /// Finds a session that this node still owns and that has not lost the required version. A handle belongs to one
+    /// epoch, so the version check holds for every response that comes through it.
+    pub(super) async fn find_consistent(
+        &self,
+        right: Right,
+        session: SessionId,
+    ) -> Result<Arc<SessionHandle>, NodeError> {
+        let handle = self.find(right, session).await?;
+        self.check_lease(&handle)?;
+        self.at_least.map_or(Ok(()), |required| handle.epochs.check(required))?;
+        Ok(handle)
+    }
+
+    /// Finds a session for a read that does not wait: the required version must also have been reached.
+    pub(super) async fn find_reached(
+        &self,
+        session: SessionId,
+    ) -> Result<Arc<SessionHandle>, NodeError> {
+        let handle = self.find_consistent(Right::Read, session).await?;
+        if let Some(required) = self.at_least
+            && handle.status.send(GetSessionStatus).await?.system_version < required
+        {
+            return Err(VersionError::NotReached { required }.into());
+        }
+        Ok(handle)
+    }
+
+    /// Fails if another node may have taken the session over. Reads check again after they have waited.
+    pub(super) fn check_lease(&self, handle: &SessionHandle) -> Result<(), NodeError> {
+        let is_outdated = handle.is_persisted && self.outdated_ms().is_some();
+        match is_outdated && !self.parts.environment.makes(Mistake::GoesOnWithoutLease) {
+            true => Err(CostsUnavailable::LeaseExpired.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Marks open streams while the lease is expired. The store's thread cannot do that: it may be blocked on the store.
+    pub(super) fn watch_lease(&self, lease: Option<Duration>) {
+        let (Some(relay), Some(lease)) = (&self.parts.relay, lease) else { return };
+        let node = self.clone();
+        relay.spawn_until_drain(move || async move {
+            let mut previous = None;
+            loop {
+                node.parts.environment.clock.sleep(lease / 3).await;
+                let outdated_ms = node.outdated_ms();
+                if std::mem::replace(&mut previous, outdated_ms).or(outdated_ms).is_none() {
+                    continue;
+                }
+                let Ok((handles, _)) = node.parts.directory.send(ListSessions).await else {
+                    return;
+                };
+                for handle in handles.iter().filter(|handle| handle.is_persisted) {
+                    handle.outdated.do_send(Outdated(outdated_ms));
+                }
+            }
+        });
+    }
+}

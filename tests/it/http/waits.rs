@@ -1,0 +1,97 @@
+//! Waits that expire or are cancelled release their slots and do not keep their session alive.
+
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
+
+use serde_json::json;
+
+use crate::http::client::{Response, get, post_json};
+use crate::http::process::Process;
+use crate::http::server::TestServer;
+use crate::http::swarm::certificates::Folder;
+use crate::http::swarm::node::{IDENTITY, Node, PATIENT, eventually};
+use crate::http::websocket::client::Socket;
+use crate::storage::Redis;
+
+/// The number of reads that may wait for one session.
+const SLOTS: usize = 256;
+
+fn open(address: SocketAddr) -> String {
+    post_json(address, "/api/v1/sessions", IDENTITY).header("location").unwrap().to_owned()
+}
+
+/// Sends a request without reading the response.
+fn begin(address: SocketAddr, path: &str) -> TcpStream {
+    let mut socket = TcpStream::connect(address).unwrap();
+    write!(socket, "GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").unwrap();
+    socket
+}
+
+/// Polls the status, which does not count as use of the session.
+fn await_idle_timeout(address: SocketAddr, session: &str) {
+    let has_ended = || get(address, session).json()["end_reason"] == "idle";
+    eventually("the idle session ends", || has_ended().then_some(()));
+}
+
+#[test]
+fn expired_wait_releases_its_slot() {
+    let server = TestServer::start();
+    let path = format!("{}/solution?at_least=1&wait_ms=2", open(server.address));
+    for _ in 0..(SLOTS + 64) / 16 {
+        let sockets = [(); 16].map(|()| begin(server.address, &path));
+        for socket in sockets {
+            assert_eq!(Response::of(&format!("GET {path}"), socket).json()["settled"], false);
+        }
+    }
+}
+
+#[test]
+fn disconnected_reader_releases_its_slot() {
+    let server = TestServer::start();
+    let path = format!("{}/solution?at_least=1", open(server.address));
+    let probe = |status| {
+        let found = get(server.address, &format!("{path}&wait_ms=20")).status;
+        (found == status).then_some(())
+    };
+    // The probe may take the slot of one reader, so there are a few more readers than slots.
+    let readers: Vec<_> =
+        (0..SLOTS + 8).map(|_| begin(server.address, &format!("{path}&wait_ms=300000"))).collect();
+    eventually("all slots are taken", || probe(503));
+    drop(readers);
+    eventually("a slot is free", || probe(200));
+}
+
+#[test]
+fn expired_wait_does_not_prevent_the_idle_timeout() {
+    let server = Process::start(&["--store", "none", "--max-idle", "1s"]);
+    let session = open(server.address);
+    let read = get(server.address, &format!("{session}/solution?at_least=1&wait_ms=200")).json();
+    assert!(read["settled"] == false && read["end_reason"].is_null(), "{read}");
+    await_idle_timeout(server.address, &session);
+}
+
+#[test]
+fn cancelled_certificate_waits_do_not_prevent_the_idle_timeout() {
+    let (redis, folder) = (Redis::start(), Folder::of(1));
+    let node = Node::start(&redis, &format!("{PATIENT} --max-idle 2s {}", folder.flags(0)));
+    let [by_http, by_socket] = [(); 2].map(|()| {
+        // The update makes the system singular, so no certificate ever arrives.
+        let session = node.open(&IDENTITY.replace("live", "swarm_enabled"));
+        node.add(&session, json!({"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}));
+        session
+    });
+    let reader = begin(node.address, &format!("{by_http}/certificate?at_least=1&wait_ms=300000"));
+    let mut socket = Socket::open(node.address);
+    let id = by_socket.rsplit('/').next();
+    socket.send_json(
+        &json!({"type": "verify", "session_id": id, "certificate": true, "wait_ms": 300_000}),
+    );
+    // A younger session times out while the two waits keep theirs alive.
+    await_idle_timeout(node.address, &node.open(IDENTITY));
+    for session in [&by_http, &by_socket] {
+        assert_eq!(node.get(session).json()["state"], "live");
+    }
+    drop((reader, socket));
+    await_idle_timeout(node.address, &by_http);
+    await_idle_timeout(node.address, &by_socket);
+}
