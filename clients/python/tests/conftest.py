@@ -1,6 +1,8 @@
 """Servers for tests."""
 
 import signal
+import socket
+import subprocess
 from collections.abc import Iterator
 
 import pytest
@@ -15,6 +17,20 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[weir.Server]:
     monkeypatch.setattr(_server, "_connected", own)
     yield own
     own.leave()
+
+
+@pytest.fixture
+def redis() -> Iterator[str]:
+    """The address of a Redis in memory."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--appendonly", "no"]
+    process = subprocess.Popen(command, stdout=subprocess.PIPE)
+    assert any(b"Ready to accept" in line for line in process.stdout)
+    yield f"redis://127.0.0.1:{port}"
+    process.kill()
+    process.wait()
+    process.stdout.close()
 
 
 # Whoever is started in the background of a shell ignores Ctrl-C, and so would all that is tested here.

@@ -15,7 +15,6 @@ import pytest
 import scipy.sparse
 import weir
 from stepping import Stepping, asked, frames, wait_until
-from test_connecting import proxied
 from weir import _server
 from weir._binary import find_binary
 
@@ -142,33 +141,6 @@ def test_a_server_of_our_own_that_is_killed_on_the_way_is_not_missed(server: _se
         solve_all_steps(system, steps, lambda: os.kill(server.process_id(), signal.SIGKILL))
 
 
-def test_a_restart_that_a_proxy_hides_puts_nothing_out_of_order(tmp_path: Path) -> None:
-    with Shared(tmp_path, "--durability-interval", "1s") as server, proxied(_server.Server(server.url)) as (url, _):
-        weir.connect(url, "sesame")
-        with weir.live(np.eye(3), [1, 1, 1]) as system:
-            wait_until(lambda: asked(server.url, "status")["sessions"][0]["durability"] == "kept")
-            system.set([0, 1], 2)
-            system.add(2, 2)
-            server.end()
-            server.start()
-            # The first thing that the new server hears, before what it has lost.
-            system.set(0, 3)
-            np.testing.assert_allclose(system.x, [3, 2, 3])
-            system.add((1, 1), 1)
-            server.end()
-            server.start()
-            # To an entry whose change was lost.
-            system.add((1, 1), 2)
-            np.testing.assert_allclose(system.x, [3, 0.5, 3])
-            system.add((1, 1), 4)
-            server.end()
-            server.start()
-            system.set((1, 1), 1)
-            system.add(2, 1)
-            np.testing.assert_allclose(system.x, [3, 2, 4])
-            assert system.update(np.eye(3), [3, 2, 4]) == 0
-
-
 @pytest.mark.parametrize("is_theirs", [False, True])
 def test_what_others_changed_before_a_restart_is_noticed_after_it(shared: Shared, is_theirs: bool) -> None:
     with weir.live(np.eye(3), [1, 1, 1]) as ours:
@@ -188,20 +160,6 @@ def test_what_others_changed_before_a_restart_is_noticed_after_it(shared: Shared
 
 
 @pytest.fixture
-def redis() -> Iterator[str]:
-    """The address of a Redis in memory."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--appendonly", "no"]
-    process = subprocess.Popen(command, stdout=subprocess.PIPE)
-    assert any(b"Ready to accept" in line for line in process.stdout)
-    yield f"redis://127.0.0.1:{port}"
-    process.kill()
-    process.wait()
-    process.stdout.close()
-
-
-@pytest.fixture
 def join(redis: str) -> Iterator[Callable[..., Shared]]:
     """Starts servers that share a Redis. Each knows those before it."""
     servers: list[Shared] = []
@@ -215,17 +173,6 @@ def join(redis: str) -> Iterator[Callable[..., Shared]]:
     weir.connect(None)
     for server in servers:
         server.end()
-
-
-def test_another_server_goes_on_when_one_ends(join: Callable[..., Shared]) -> None:
-    servers = {server.url: server for server in (join(), join(), join())}
-    weir.connect(list(servers)[-1])
-    with weir.live([[2, 0], [0, 4]], [2, 4]) as system:
-        for number in range(2):
-            servers.pop(system.server.url).end()
-            system.add(0, 2)
-            assert system.x == pytest.approx([2 + number, 1], rel=1e-7)
-        assert [system.server.url] == list(servers)
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
@@ -245,18 +192,6 @@ def test_states_go_on_at_a_relay_when_the_owner_dies(join: Callable[..., Shared]
         assert any(state.time > died and state.converged for state in states)
         assert system.x == pytest.approx([2, 1])
         assert (system.session_id != session) == is_lost
-
-
-def test_another_server_is_asked_when_one_does_not_reach_the_owner(join: Callable[..., Shared]) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        owner = join("--advertise", f"127.0.0.1:{silent.getsockname()[1]}", lease="10s")
-        weir.connect(owner.url)
-        with weir.live(np.eye(2), [1, 2]) as system:
-            apart = weir.connect(join().url, patience=10)
-            # This process knows a way to the owner that the other server does not have.
-            apart._others, apart._learned = [owner.url], float("inf")
-            assert apart.attach(system.session_id).x == pytest.approx([1, 2])
-            assert apart.url == owner.url
 
 
 def test_two_systems_take_turns_on_a_server_that_has_memory_for_one(tmp_path: Path) -> None:

@@ -103,6 +103,10 @@ class SessionGone(ServerError):
     """The server does not know the session any more, or has ended it."""
 
 
+class UpdateLost(ServerError):
+    """An acknowledged update was lost in a restart or failover."""
+
+
 class Ended(ServerError):
     """The system of somebody else has ended."""
 
@@ -153,6 +157,8 @@ def error_of_problem(problem: dict[str, Any], detail: str) -> WeirError:
         (OF_OPTIONS, InvalidOption),
         (OF_SOLVE, SolveError),
         ({"unknown_session", "session_ended"}, SessionGone),
+        ({"update_lost"}, UpdateLost),
+        ({"version_not_reached"}, Busy),
         ({"stale_costs"}, ChangedByOthers),
         ({"no_credentials", "invalid_credentials"}, KeyRefused),
         ({"insufficient_rights"}, NotAllowed),

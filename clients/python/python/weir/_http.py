@@ -44,7 +44,7 @@ class ConnectionLost(ConnectionError):
 
 
 class AskAgain(ConnectionLost):
-    """The request did nothing. Sent again it goes to another server, or with another key."""
+    """The request did nothing. It is retried with another key."""
 
 
 class Address:
@@ -211,7 +211,7 @@ class Connection:
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
         self._used = time.monotonic()
         self._is_last = headers.get("connection") == "close"
-        self.address.is_accepted |= status < 400
+        self.address.is_accepted |= status < 300
         return Response(self, status, headers)
 
 

@@ -147,7 +147,7 @@ class Live:
     @property
     def session_id(self) -> str:
         """By this id others find it on its server, such as with :meth:`Server.attach`."""
-        return self._session.use(lambda session: session)
+        return self._session.use(lambda session, _: session)
 
     def add(self, index: Any, value: Any) -> None:
         """Add to entries of b, or of A.
@@ -358,7 +358,7 @@ class Live:
         server = self._session.server
         try:
             status, course = self._session.use(
-                lambda session: (
+                lambda session, _: (
                     server.ask("GET", f"sessions/{session}"),
                     server.ask("GET", f"sessions/{session}/residuals"),
                 )
@@ -370,7 +370,9 @@ class Live:
     def _ask(self, target: str, question: dict[str, Any]) -> Any:
         """Puts a question about the session as it is with all changes."""
         server = self._session.server
-        return self._session.use(lambda session: server.ask("POST", target, {"session_id": session, **question}))
+        return self._session.use(
+            lambda session, version: server.ask("POST", f"{target}?at_least={version}", {"session_id": session, **question})
+        )
 
     def _read(self) -> _Reading:
         latest, changes = self._latest, self._session.changes()
@@ -378,20 +380,20 @@ class Live:
             latest = self._latest = self._session.use(partial(self._fetch, changes))
         return latest
 
-    def _fetch(self, changes: int, session: str) -> _Reading:
+    def _fetch(self, changes: int, session: str, version: int) -> _Reading:
         """Waits for the solution of the system as it is now."""
         server = self._session.server
-        target = f"sessions/{session}/solution?settled=1&wait_ms={WAIT_MS}"
+        target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}"
         while True:
             response = server.request("GET", target, accept="application/octet-stream")
             x, told = response.read_floats(), response.headers
             self._session.notice(session, int(told["weir-system-version"]))
             if told["weir-settled"] == "true":
                 break
-            self._explain(session, x)
+            self._explain(session, version, x)
         undetermined: tuple[Undetermined, ...] = ()
         if told.get("weir-undetermined", "0") != "0" or "weir-certainty" in told:
-            state = server.ask("GET", f"sessions/{session}/solution?indices=0")
+            state = server.ask("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
             undetermined = undetermined_of(state)
             for doubt in doubts_about(state):
                 warn(doubt)
@@ -406,10 +408,10 @@ class Live:
             undetermined=undetermined,
         )
 
-    def _explain(self, session: str, x: Vector) -> None:
+    def _explain(self, session: str, version: int, x: Vector) -> None:
         """Raises what keeps the system from being solved, if it is not time alone."""
         server = self._session.server
-        status = server.ask("GET", f"sessions/{session}")
+        status = server.ask("GET", f"sessions/{session}?at_least={version}")
         if "obstacle" in status:
             problem = latest_problem(server, session, status["sequence"])
             error = error_of_problem({"type": "unsolved", **problem}, status["obstacle"])
@@ -501,7 +503,7 @@ def open_live(server: Server, A: Any, b: Any, options: dict[str, Any]) -> Live:
     copy = Copy(A, b, options)
     session = Session(server, copy)
     try:
-        session.use(lambda _session: None)
+        session.use(lambda *_: None)
         system = Live(copy, session)
         weakref.finalize(system, session.give_up)
     except BaseException:

@@ -19,7 +19,18 @@ from queue import Empty, SimpleQueue
 from typing import IO, TYPE_CHECKING, Any, Protocol, TypeVar
 
 from weir._binary import find_binary
-from weir._errors import Busy, KeyRefused, NotAllowed, QuotaExceeded, ServerError, SessionGone, WeirError, error_of, warn
+from weir._errors import (
+    Busy,
+    KeyRefused,
+    NotAllowed,
+    QuotaExceeded,
+    ServerError,
+    SessionGone,
+    UpdateLost,
+    WeirError,
+    error_of,
+    warn,
+)
 from weir._http import Address, AskAgain, Buffer, Connection, ConnectionLost, Response
 
 if TYPE_CHECKING:
@@ -35,8 +46,6 @@ PATIENCE = 60.0
 """Seconds for which a server that cannot be reached, or has no room, is tried again."""
 STARTS_MAX = 3
 """A server of our own that ends so often while it does one thing is not started for it again."""
-LEARN_EVERY = 10.0
-"""Seconds after which it is asked anew which other servers there are."""
 
 OF_SHARED = {"WEIR_KEY", "WEIR_ACCESS", "WEIR_OPEN", "WEIR_TLS_CERT", "WEIR_TLS_KEY"}
 """Variables of servers that others reach. One of our own is reached by this process alone, without a key."""
@@ -56,9 +65,6 @@ class Server:
     ) -> None:
         self._next_key = key if callable(key) else None
         self._address = Address(url, key() if callable(key) else key, context)
-        # Those that take over its sessions if it ends.
-        self._others: list[str] = []
-        self._learned = 0.0
         self._patience = patience
         self.begin()
         begins_in_child(self)
@@ -143,12 +149,12 @@ class Server:
         while True:
             connection = over or self._connection()
             response = connection.request(method, f"/api/v1/{target}", body, content_type, accept)
-            if response.status < 400:
+            if response.status < 300:
                 break
             try:
                 self._refuse(response)
             except AskAgain:
-                if over is not None or connection.address.url != self._address.url:
+                if over is not None:
                     raise
             except QuotaExceeded as error:
                 deadline = deadline or time.monotonic() + self._patience
@@ -184,16 +190,16 @@ class Server:
         Raises
         ------
         AskAgain
-            Another server has the session, or there is another key. That one is used from now on.
+            There is another key, which is used from now on.
         WeirError
             The answer is another problem.
         """
         body = response.read()
+        if response.status < 400:
+            # Following it could send the key to another host, or without TLS.
+            hint = "pass the final URL to weir.connect"
+            raise ServerError(f"{self.url} returned a redirect ({response.status}), which is not followed", "redirect", hint)
         error = error_of(response.status, body)
-        if error.reason == "session_elsewhere":
-            # Only older servers do not relay.
-            self._go_to(json.loads(body)["owner"])
-            raise AskAgain(str(error))
         if isinstance(error, KeyRefused) and self._has_other_key(response.address):
             raise AskAgain(str(error))
         raise error
@@ -203,24 +209,6 @@ class Server:
         if self._next_key is not None and self._address.key == refused.key and refused.is_accepted:
             self._address = Address(self._address.url, self._next_key(), self._address.context)
         return self._address.key != refused.key
-
-    def _go_to(self, url: str) -> None:
-        """Asks another server from now on, and keeps this one in mind."""
-        before = self._address
-        self._others = [other for other in self._others if other != url] + [before.url]
-        self._address = Address(url, before.key, before.context)
-        self._address.is_accepted = before.is_accepted
-
-    def _learn(self) -> None:
-        """Asks which servers take over when this one ends."""
-        self._learned = time.monotonic()
-        try:
-            nodes = self.ask("GET", "swarm")["nodes"]
-        except NotAllowed:
-            self._learned, nodes = float("inf"), []  # Nor will it be later.
-        except ServerError:
-            nodes = []  # One that is older does not tell.
-        self._others = [node["address"] for node in nodes if not node["asked"]]
 
     def open(self, body: Sequence[Buffer], content_type: str) -> str:
         """Opens a session that lasts, and answers with its id. If this is interrupted, the session is ended."""
@@ -290,16 +278,8 @@ class Server:
             if self._is_left:
                 raise ServerError("the server was left, as this program ends", "server_left")
             try:
-                if time.monotonic() - self._learned > LEARN_EVERY:
-                    self._learn()
                 return action()
-            except (ConnectionLost, Busy, SessionGone) as error:
-                if self._others and isinstance(error, ConnectionLost) and not isinstance(error, AskAgain):
-                    self._go_to(self._others[0])
-                if self._others and isinstance(error, Busy) and error.reason in ("draining", "owner_unreachable"):
-                    # The others go on with its sessions at once, or may reach the server that this one does not.
-                    self._go_to(self._others[0])
-                    error.retry_after = 0.0
+            except (ConnectionLost, Busy, SessionGone, UpdateLost) as error:
                 now = time.monotonic()
                 deadline = deadline or now + self._patience
                 wait = max(pause, getattr(error, "retry_after", 0.0))
@@ -369,10 +349,6 @@ class OwnServer(Server):
         if self._process is not None:
             self._process.returncode = 0  # The parent's, and not for us to wait for.
             self._process = None
-
-    def _learn(self) -> None:
-        """Nobody takes over: it ends with this process."""
-        self._learned = float("inf")
 
     def address(self) -> Address:
         with self._starting:
@@ -488,8 +464,8 @@ def connect(
     Parameters
     ----------
     url : str or None
-        Such as ``http://weir.example:3000``; also ``https``, and with a path. Proxies are not used. With None, what was
-        chosen before counts no more.
+        Such as ``http://weir.example:3000``; also ``https``, and with a path. Every request goes to this URL: proxy
+        settings and redirects are ignored. None undoes an earlier call.
     key : str or callable, optional
         A key that ``weir key`` has made, or a token. A function without arguments gives the present one. It is called
         now, and again when the server no longer takes that; then everything goes on with the next.

@@ -1,9 +1,11 @@
 """A live session on a server: its system is sent once, then what changes.
 
-Connections break, servers restart, and sessions are forgotten. Three things keep that from the user:
+Connections break, servers restart, and sessions are forgotten. The client recovers as follows:
 
-- Every update has a name, `source_node` and `sequence`. Sent again it counts once.
-- Updates that the server may not have kept yet stay in a log. After a restart they are sent again, in order.
+- Every update has an idempotency key, `source_node` and `sequence`, so it can be retried.
+- Every read and update names the version of our last acknowledged update in `at_least`. The server rejects the request
+  if that update was lost, so no read misses an update and no update overtakes a lost one.
+- Updates that may not be durable yet stay in a log, which is replayed in order after such a rejection.
 - A session that is gone is opened again from the client's own copy of the system.
 
 A restart shows in the versions of the session: those of its next life begin at the next ten billion.
@@ -22,7 +24,7 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Protocol, TypeVar
 
-from weir._errors import ChangedByOthers, Closed, NotAllowed, ServerError, SessionGone, WeirError
+from weir._errors import ChangedByOthers, Closed, NotAllowed, ServerError, SessionGone, UpdateLost, WeirError
 from weir._http import Buffer, ConnectionLost
 from weir._server import Server, begins_in_child
 from weir._updates import Update
@@ -76,12 +78,12 @@ class Session:
         """Begins with another session, which has every change."""
         self._id = session
         self._counted = 0, self._counted[1]
-        self._is_in_doubt = False
+        self._version = 0
+        """The version of our last acknowledged update."""
         self._unsent: deque[Update] = deque()
-        self._log: deque[Update] = deque()
+        self._log: deque[tuple[int, Update]] = deque()
+        """Acknowledged updates, each after the version of its predecessor."""
         self._log_bytes = 0
-        self._is_log_whole = True
-        self._overtaking: Update | None = None
 
     def change(self, alter: Callable[[], list[Update]]) -> int:
         """Has updates count, in order, and answers with the number of their edits.
@@ -107,50 +109,45 @@ class Session:
                 self._name(update)
                 self._unsent.append(update)
             self._is_copy_ahead = False
-            self.use(lambda _session: None)
+            self.use(lambda *_: None)
             return sum(update.count for update in updates)
 
     def changes(self) -> int:
         """A number that every change makes larger."""
         return self._sequence + self._is_copy_ahead
 
-    def use(self, action: Callable[[str], T]) -> T:
-        """Does something with the id of the session when that has every change that was made here.
+    def use(self, action: Callable[[str, int], T]) -> T:
+        """Sends all pending updates, then calls `action` with the session's ID and the version to pass as `at_least`.
 
-        `action` is called again where the connection or the session was lost.
+        `action` is called again if the connection, the session or an update was lost.
         """
 
         def attempt() -> T:
             with self.lock:
                 self._deliver()
-                session = str(self._id)
+                session, version = str(self._id), self._version
             try:
-                return action(session)
-            except (ConnectionLost, SessionGone) as error:
-                self._doubt(session, error)
+                return action(session, version)
+            except (SessionGone, UpdateLost) as error:
+                self._recover(session, version, error)
                 raise
 
         return self.server.insist(attempt)
 
     def notice(self, session: str, version: int) -> None:
-        """Takes note of a version that the server has told.
-
-        Raises
-        ------
-        ConnectionLost
-            The session was restored. What may be lost is sent at the next use.
-        """
+        """Records a version that the server has reported."""
         with self.lock:
-            if session == self._id and self._is_restored(session, version):
-                raise ConnectionLost("the server was restarted")
+            if session == self._id:
+                self._count(session, version)
 
-    def look(self) -> None:
-        """Asks the server for the version."""
+    def look(self) -> int:
+        """Reads the server's version and replays lost updates. Returns the version of our last update."""
 
-        def ask(session: str) -> None:
-            self.notice(session, self.server.ask("GET", f"sessions/{session}")["system_version"])
+        def ask(session: str, version: int) -> int:
+            self.notice(session, self.server.ask("GET", f"sessions/{session}?at_least={version}")["system_version"])
+            return version
 
-        self.use(ask)
+        return self.use(ask)
 
     def check_copy(self) -> None:
         """Sees whether our copy is what the server holds, as far as that has told.
@@ -162,7 +159,7 @@ class Session:
         """
         if self._counted[1]:
             # That may be one of ours, whose answer was interrupted.
-            self.use(lambda _session: None)
+            self.use(lambda *_: None)
         self._refuse_foreign()
 
     def _refuse_foreign(self) -> None:
@@ -172,21 +169,16 @@ class Session:
             detail = "somebody else has changed the system, so its numbers are not known here"
             raise ChangedByOthers(detail, "changed_by_others", way_out)
 
-    def _is_restored(self, session: str, version: int) -> bool:
-        """Counts the updates up to a version, and tells whether it is of another life of the session."""
+    def _count(self, session: str, version: int) -> None:
+        """Counts the updates up to a version."""
         latest, foreign = self._counted
         life = version - version % LIFE
-        is_restored = life > latest
-        if is_restored:
+        if life > latest:
             # Of the life before, too, there may be more than we know.
             kept = self._kept_version(session, life)
             foreign += max(kept - max(latest, kept - kept % LIFE), 0)
             latest = life
-            self._unsent.extendleft(reversed(self._log))
-            self._log.clear()
-            self._log_bytes = 0
         self._counted = max(version, latest), foreign + max(version - latest, 0)
-        return is_restored
 
     def _kept_version(self, session: str, life: int) -> int:
         """The last version before a life of the session, as that tells at its beginning."""
@@ -245,16 +237,10 @@ class Session:
             self._open()
         session = str(self._id)
         try:
-            if self._is_in_doubt:
-                try:
-                    self._is_restored(session, self.server.ask("GET", f"sessions/{session}")["system_version"])
-                except NotAllowed:
-                    pass  # The answer to the next update tells, too.
-                self._is_in_doubt = False
             while self._unsent:
                 self._send(session, self._unsent[0])
-        except (ConnectionLost, SessionGone) as error:
-            self._doubt(session, error)
+        except (SessionGone, UpdateLost) as error:
+            self._recover(session, self._version, error)
             raise
 
     def _open(self) -> None:
@@ -266,65 +252,59 @@ class Session:
     def _send(self, session: str, update: Update) -> None:
         """Sends an update and notes it in the log."""
         query, body, content_type = update.form(self._source)
+        target = f"sessions/{session}/costs?at_least={self._version}{query}"
         try:
-            response = self.server.request("POST", f"sessions/{session}/costs{query}", body, content_type)
-            answer = json.loads(response.read())
+            answer = json.loads(self.server.request("POST", target, body, content_type).read())
         except ChangedByOthers:
-            if self._is_restored(session, self.server.ask("GET", f"sessions/{session}")["system_version"]):
-                return  # It comes after those that are sent again now.
-            if update.has_counted:
+            self._count(session, self.server.ask("GET", f"sessions/{session}")["system_version"])
+            if update.version:
                 self.give_up()
                 raise SessionGone("the server was restarted with an old state") from None
             way_out = "set them to their new values: system.set((i, j), value)"
             detail = "somebody else has changed entries of A that this adds to, so their values are not known here"
             raise ChangedByOthers(detail, "changed_by_others", way_out) from None
         version = answer["system_version"]
-        is_new = answer["status"] == "accepted"
-        is_restored = self._is_restored(session, version)
-        if is_new or not update.has_counted:
+        self._count(session, version)
+        if version != update.version:
             latest, foreign = self._counted
-            self._counted = latest, max(foreign - 1, 0)
-            update.has_counted = True
-        if is_restored:
-            # It has overtaken those that are sent again now.
-            self._overtaking = update
-            return
-        if self._overtaking is not None and is_new and "delta_indices" not in self._overtaking.edits:
-            # One of them was lost, and counts after what was set later. So that has to be set once more.
-            self._name(self._overtaking)
-            self._overtaking = None
-        if is_new and not self._log and not self._is_log_whole:
-            # The oldest update that we remember was lost. So there may be others.
-            self.give_up()
-            raise SessionGone("the server was restarted with an old state")
+            self._counted, update.version = (latest, max(foreign - 1, 0)), version
         within = {"kept": 0.0, "pending": KEPT_LATE + answer.get("kept_within_ms", 0) / 1e3, "not_kept": float("inf")}
         # Without a store a session ends with its server, and is opened again from our copy.
         update.kept_at = time.monotonic() + within[answer.get("durability", "kept")]
-        self._log.append(update)
+        self._log.append((self._version, update))
+        self._version = version
         self._unsent.popleft()
-        if update is self._overtaking:
-            self._overtaking = None
         self._log_bytes += update.nbytes
         self._shorten_log()
 
     def _shorten_log(self) -> None:
-        """Drops what is kept, but for the latest of it. Whether that was lost tells whether all before was kept."""
+        """Drops durable updates, and the oldest ones beyond the size limit. The latest update always stays."""
         now = time.monotonic()
-        while len(self._log) > 1 and (self._log[1].kept_at <= now or self._log_bytes > LOG_BYTES_MAX):
-            self._log_bytes -= self._log.popleft().nbytes
-            self._is_log_whole = False
+        while len(self._log) > 1 and (self._log[0][1].kept_at <= now or self._log_bytes > LOG_BYTES_MAX):
+            self._log_bytes -= self._log.popleft()[1].nbytes
 
     def _name(self, update: Update) -> None:
         self._sequence += 1
         update.sequence = self._sequence
 
-    def _doubt(self, session: str, error: Exception) -> None:
-        """Notes that the session has to be looked at before it is used again, or opened again."""
+    def _recover(self, session: str, version: int, error: SessionGone | UpdateLost) -> None:
+        """Prepares the retry of a request that has failed for this session and version, unless another thread has."""
         with self.lock:
-            if session == self._id:
-                self._is_in_doubt = True
-                if isinstance(error, SessionGone) and not self._comes_back(session):
+            if session != self._id:
+                return
+            if isinstance(error, SessionGone):
+                if not self._comes_back(session):
                     self._id = None
+            elif version == self._version:
+                self._rewind()
+
+    def _rewind(self) -> None:
+        """Queues the log for replay. If the loss reaches further back, the session is reopened from our copy."""
+        if not self._log:
+            return self.give_up()
+        unsent = deque([*(update for _, update in self._log), *self._unsent])
+        # One statement, so that Ctrl-C cannot separate the assignments.
+        self._version, self._unsent, self._log, self._log_bytes = self._log[0][0], unsent, deque(), 0
 
     def _comes_back(self, session: str) -> bool:
         """Whether it has ended only because its server shuts down."""

@@ -89,6 +89,8 @@ class Follower:
         self._followed = ""
         self._next_frame = 0
         self._end = ""
+        self._at_least = 0
+        """States of earlier versions lack an update that was made here, and are skipped."""
         self._latest: State | None = None
 
     def states(self) -> Generator[State]:
@@ -97,7 +99,9 @@ class Follower:
             while not self._is_stopped:
                 for frame in self._frames():
                     self._next_frame = frame["sequence"] + 1
-                    if frame["type"] == "iteration_update":
+                    if frame["type"] == "restored":
+                        self._at_least, self._latest = self._session.look(), None
+                    elif frame["type"] == "iteration_update" and frame["system_version"] >= self._at_least:
                         self._latest = state_of(frame)
                         yield self._latest
                     elif frame["type"] == "convergence_signal" and frame["converged"]:
@@ -117,7 +121,10 @@ class Follower:
         """Those that come before the connection breaks."""
         try:
             for line in self._session.use(self._listen).lines():
-                yield json.loads(line)
+                frame = json.loads(line)
+                yield frame
+                if "outdated_ms" in frame:
+                    return  # The server may have lost the session. A new connection reaches its current owner.
         except ConnectionLost:
             pass
 
@@ -127,12 +134,16 @@ class Follower:
         if self._connection is not None:
             self._connection.interrupt()
 
-    def _listen(self, session: str) -> Response:
+    def _listen(self, session: str, version: int) -> Response:
         server = self._session.server
+        if self._connection is not None:
+            self._connection.close()
         self._connection = server.connect()
-        target = f"sessions/{session}/stream?include_solution=false"
+        target = f"sessions/{session}/stream?include_solution=false&at_least={version}"
         if session == self._followed:
             target += f"&from_sequence={self._next_frame}"
+        else:
+            self._at_least, self._latest = version, None
         response = server.request("GET", target, accept="application/x-ndjson", over=self._connection)
         if response.status == 204:
             # All was read, and the end. A server that shuts down goes on with the session when it is back.

@@ -34,8 +34,8 @@ class Update:
         It counts only if the entries of A are what they were here before.
     sequence : int
         Its number among the updates of its sender.
-    has_counted : bool
-        A server has said so.
+    version : int
+        From its latest acknowledgement; 0 before the first.
     kept_at : float
         When it outlasts the server, by the monotonic clock.
     """
@@ -44,7 +44,7 @@ class Update:
     undoing: Mapping[str, Array]
     compares: bool = False
     sequence: int = 0
-    has_counted: bool = False
+    version: int = 0
     kept_at: float = 0.0
 
     @property
@@ -57,9 +57,9 @@ class Update:
         return sum(array.nbytes for array in self.edits.values())
 
     def form(self, source: str) -> tuple[str, list[Buffer], str]:
-        """What a sender of this name asks for it: the query, the body, and the type of that."""
+        """Returns the additional query parameters, the body and the content type of its request."""
         if not self.compares:
-            return f"?source_node={source}&sequence={self.sequence}", npz(self.edits), "application/x-npz"
+            return f"&source_node={source}&sequence={self.sequence}", npz(self.edits), "application/x-npz"
         places = self.edits["matrix_rows"], self.edits["matrix_cols"]
         columns = (*places, self.undoing["matrix_values"], self.edits["matrix_values"])
         entries = [

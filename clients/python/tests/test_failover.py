@@ -1,0 +1,229 @@
+"""Read-your-writes, update order and the configured URL, with real servers, Redis and nginx."""
+
+import asyncio
+import signal
+import socket
+import ssl
+import subprocess
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import numpy as np
+import pytest
+import weir
+from stepping import asked, wait_until
+from test_restarts import Shared
+from weir import aio
+
+NGINX_CONFIGURATION = """
+daemon off; master_process off; pid nginx.pid; events {{}}
+http {{
+    access_log off;
+    client_body_temp_path body; proxy_temp_path proxy;
+    fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;
+    upstream weir {{ {servers} }}
+    server {{
+        listen 127.0.0.1:{port} ssl;
+        ssl_certificate certificate.pem; ssl_certificate_key key.pem;
+        location / {{ proxy_pass http://weir; proxy_http_version 1.1; proxy_set_header Host $http_host; proxy_buffering off; }}
+        location /moved/ {{ return 307 {first}/api/v1/status; }}
+    }}
+}}
+"""
+
+
+class Nginx:
+    """A round-robin load balancer that terminates TLS."""
+
+    def __init__(self, folder: Path, servers: list[Shared]) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self._port = free.getsockname()[1]
+        self._folder, self.url = folder, f"https://localhost:{self._port}"
+        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out certificate.pem"
+        names = "-subj /CN=localhost -addext subjectAltName=DNS:localhost"
+        subprocess.run(f"{request} {names}".split(), cwd=folder, check=True, capture_output=True)
+        self.context = ssl.create_default_context(cafile=folder / "certificate.pem")
+        upstream = " ".join(f"server {server.url.removeprefix('http://')} max_fails=0;" for server in servers)
+        configuration = NGINX_CONFIGURATION.format(servers=upstream, port=self._port, first=servers[0].url)
+        (folder / "nginx.conf").write_text(configuration)
+        self.start()
+
+    def start(self) -> None:
+        self._process = subprocess.Popen(["/usr/sbin/nginx", "-p", self._folder, "-c", "nginx.conf", "-e", "error.log"])
+        wait_until(self._listens)
+
+    def stop(self) -> None:
+        self._process.kill()
+        self._process.wait()
+
+    def _listens(self) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self._port)) == 0
+
+
+class Cluster:
+    """Two servers behind nginx. Each has its own Redis user, so that it can be cut off alone."""
+
+    def __init__(self, redis: str, folder: Path, cleanup: ExitStack) -> None:
+        self._redis, self._users = redis, {}
+        self.servers: dict[str, Shared] = {}
+        for user in ("first", "second"):
+            self._command(f"ACL SETUSER {user} on >secret ~* &* +@all")
+            server = Shared(redis.replace("//", f"//{user}:secret@"), "--lease", "300ms", "--durability", "sync")
+            cleanup.callback(server.end)
+            self.servers[server.url], self._users[server.url] = server, user
+        wait_until(lambda: all(len(asked(url, "swarm")["nodes"]) == 2 for url in self.servers))
+        self.nginx = Nginx(folder, list(self.servers.values()))
+        cleanup.callback(self.nginx.stop)
+        cleanup.callback(weir.connect, None)
+
+    def connect(self, patience: float = 30) -> weir.Server:
+        return weir.connect(self.nginx.url, context=self.nginx.context, patience=patience)
+
+    def owner(self, system: weir.Live) -> str:
+        return str(system.server.ask("GET", f"sessions/{system.session_id}")["owner"])
+
+    def depose(self, owner: str, session: str) -> str:
+        """Cuts a server off from Redis, and returns the other one once that has taken the session over."""
+        self._command(f"ACL SETUSER {self._users[owner]} off")
+        self._command(f"CLIENT KILL USER {self._users[owner]}")
+        (other,) = self.servers.keys() - {owner}
+        wait_until(lambda: asked(other, f"sessions/{session}").get("owner") == other)
+        return other
+
+    def _command(self, command: str) -> None:
+        subprocess.run(["redis-cli", "-u", self._redis, *command.split()], check=True, capture_output=True)
+
+
+@pytest.fixture
+def cluster(redis: str, tmp_path: Path) -> Iterator[Cluster]:
+    with ExitStack() as cleanup:
+        yield Cluster(redis, tmp_path, cleanup)
+
+
+@pytest.fixture
+def crash(tmp_path: Path) -> Iterator[Callable[[], None]]:
+    """Kills and restarts a server before it has persisted its latest updates. nginx hides the restart from the client."""
+    store = tmp_path / "store"
+    with Shared(store, "--durability-interval", "1s") as server:
+        nginx = Nginx(tmp_path, [server])
+        weir.connect(nginx.url, context=nginx.context)
+
+        def restart() -> None:
+            server.end()
+            server.start()
+
+        yield restart
+        nginx.stop()
+
+
+def await_durable(system: weir.Live) -> None:
+    wait_until(lambda: system.server.ask("GET", f"sessions/{system.session_id}")["durability"] == "kept")
+
+
+def test_add_does_not_overtake_a_lost_set(crash: Callable[[], None]) -> None:
+    with weir.live(np.eye(2), [1, 1]) as system:
+        await_durable(system)
+        session = system.session_id
+        system.set(0, 5)
+        crash()
+        system.add(0, 1)
+        assert system.x == pytest.approx([6, 1])
+        assert system.session_id == session
+        assert system.update(b=[6, 1]) == 0
+
+
+def test_async_add_does_not_overtake_a_lost_set(crash: Callable[[], None]) -> None:
+    async def run() -> None:
+        async with aio.live(np.eye(2), [1, 1]) as system:
+            await_durable(system._system)
+            await system.set(0, 5)
+            crash()
+            await system.add(0, 1)
+            assert await system.x() == pytest.approx([6, 1])
+
+    asyncio.run(run())
+
+
+def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(crash: Callable[[], None]) -> None:
+    with weir.live(np.eye(3), [1, 1, 1]) as system:
+        await_durable(system)
+        system.set([0, 1], 2)
+        system.add(2, 2)
+        crash()
+        # The first thing that the new server hears, before what it has lost.
+        system.set(0, 3)
+        np.testing.assert_allclose(system.x, [3, 2, 3])
+        system.add((1, 1), 1)
+        crash()
+        # To an entry whose change was lost.
+        system.add((1, 1), 2)
+        np.testing.assert_allclose(system.x, [3, 0.5, 3])
+        system.add((1, 1), 4)
+        crash()
+        system.set((1, 1), 1)
+        system.add(2, 1)
+        np.testing.assert_allclose(system.x, [3, 2, 4])
+        assert system.update(np.eye(3), [3, 2, 4]) == 0
+
+
+def test_entries_of_an_attached_system_include_a_lost_update(crash: Callable[[], None]) -> None:
+    with weir.live(np.eye(2), [1, 1]) as opened:
+        await_durable(opened)
+        system = opened.server.attach(opened.session_id)
+        system.set(0, 5)
+        crash()
+        assert system.entries(0).values == pytest.approx([5])
+
+
+def test_reads_skip_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> None:
+    cluster.connect()
+    with weir.live(np.eye(2), [1, 1]) as system:
+        owner, session = cluster.owner(system), system.session_id
+        other = cluster.depose(owner, session)
+        weir.Server(other).attach(session).set(0, 5)
+        # Round robin sends one of two consecutive requests to the deposed owner.
+        reader = system.server.attach(session)
+        assert [reader.x[0], reader.x[0]] == pytest.approx([5, 5])
+        system.set(0, 7)
+        assert system.entries(0).values == pytest.approx([7])
+
+
+def test_states_leave_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> None:
+    url = next(iter(cluster.servers))
+    weir.connect(url, patience=0.1)
+    with weir.live(np.eye(2), [1, 1]) as system:
+        follower = system.follow()
+        states = follower.states()
+        next(states)
+        cluster.depose(url, system.session_id)
+        timeout = threading.Timer(20, follower.stop)
+        timeout.start()
+        try:
+            with pytest.raises(weir.ServerError) as raised:
+                list(states)
+        finally:
+            timeout.cancel()
+        assert raised.value.reason == "lease_expired"
+
+
+def test_client_stays_with_its_https_url_while_the_load_balancer_is_down(cluster: Cluster) -> None:
+    server = cluster.connect(patience=0.3)
+    with weir.live(np.eye(2), [1, 1]) as system:
+        cluster.nginx.stop()
+        with pytest.raises(weir.ServerError) as raised:
+            system.add(0, 1)
+        assert (raised.value.reason, server.url) == ("unreachable", cluster.nginx.url)
+        cluster.nginx.start()
+        server._patience = 30
+        cluster.servers[cluster.owner(system)].end(signal.SIGKILL)
+        assert system.x == pytest.approx([2, 1])
+        assert server.url == cluster.nginx.url
+
+
+def test_redirects_are_not_followed(cluster: Cluster) -> None:
+    with pytest.raises(weir.ServerError) as raised:
+        weir.connect(f"{cluster.nginx.url}/moved", "secret", context=cluster.nginx.context)
+    assert raised.value.reason == "redirect"
