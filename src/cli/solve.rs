@@ -36,7 +36,8 @@ use report::{Report, Timing};
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  converged: the true residual, recomputed at the end, meets the tolerance
+  0  converged: the true residual, recomputed at the end, meets the tolerance,
+     or is at the rounding floor of double precision, which the summary then reports
   1  not converged; the summary says why and what would work instead
   2  a file, an option or the output path is at fault
 

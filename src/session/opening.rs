@@ -41,7 +41,10 @@ impl PreparedSession {
         options: SolveOptions,
         stream: StreamOptions,
     ) -> Result<Self, Refused> {
-        let engine = Engine::new(system, analysis, initial_guess, options)?;
+        let mut engine = Engine::new(system, analysis, initial_guess, options)?;
+        if stream.live {
+            engine.aim_for_updates();
+        }
         Self::with(engine, stream, vec![])
     }
 

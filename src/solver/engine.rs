@@ -42,6 +42,7 @@ use crate::solver::method::hybrid;
 use crate::solver::options::SolveOptions;
 use crate::solver::outcome::{Outcome, Progress, Refusal, Step, StopReason, Work};
 use crate::solver::scaling::{ScaledArrays, Scaling};
+use crate::solver::solved;
 use crate::solver::system::{LinearSystem, Rows};
 use crate::solver::undetermined::Undetermined;
 use crate::solver::watch::{Outlook, Watch};
@@ -100,6 +101,8 @@ pub struct Engine {
     /// Part of the threshold that is aimed at, where more than that is needed to solve every row, or to tell what
     /// balances.
     closeness: f64,
+    /// The fraction of the threshold that the iteration aims at as a best effort: see [`Engine::aim_for_updates`].
+    aim: f64,
     /// The matrix is too near to singular ones in too many ways to tell which it is.
     is_taken_as_regular: bool,
     /// For each row, the residual that counts as 0 while only unsolved rows are worked on; empty while every residual
@@ -236,6 +239,7 @@ impl Engine {
             undetermined_more: 0,
             attained_norm: 0.0,
             closeness: 1.0,
+            aim: 1.0,
             is_taken_as_regular,
             row_limits: vec![],
             rows_threshold: 0.0,
@@ -328,6 +332,7 @@ impl Engine {
             return None;
         }
         self.settle();
+        self.aim = 1.0;
         let closeness = self.closeness;
         if self.is_solved() {
             if !self.has_decided_balance() {
@@ -392,7 +397,7 @@ impl Engine {
         let watch = self.watch.as_mut().filter(|_| is_watched);
         let alarm = watch.and_then(|watch| watch.observe(norm, outlook));
         if let Some(reason) = alarm
-            && (self.may_fall_back() || !self.is_only_slow(&reason))
+            && (self.aim < 1.0 || self.may_fall_back() || !self.is_only_slow(&reason))
         {
             let reason = self.in_callers_scale(reason);
             return self.give_up(reason);
@@ -469,7 +474,7 @@ impl Engine {
     fn threshold(&self) -> f64 {
         match &self.scaled {
             _ if !self.row_limits.is_empty() => self.rows_threshold,
-            None => self.closeness * self.residual_threshold(),
+            None => self.aim * self.closeness * self.residual_threshold(),
             Some(scaled) => self.choice.options.tolerance * kernel::norm2(&scaled.rhs),
         }
     }
@@ -509,6 +514,17 @@ impl Engine {
 
     pub fn options(&self) -> &SolveOptions {
         &self.choice.options
+    }
+
+    /// Aims beyond the tolerance by the update tolerance, for the first solution of a live system. In time stepping, the
+    /// error of that solution becomes part of every later state, and would outweigh small increments.
+    ///
+    /// This is a best effort: the tolerance alone decides the outcome. To be called before the first step.
+    pub fn aim_for_updates(&mut self) {
+        let SolveOptions { tolerance, update_tolerance, .. } = self.choice.options;
+        if update_tolerance > 0.0 {
+            self.aim = update_tolerance.max(solved::NOISE / tolerance).min(1.0);
+        }
     }
 
     /// Lowers the memory that factors may take to what there is. To be called before the first step.

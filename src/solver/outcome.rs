@@ -117,7 +117,7 @@ pub enum StopReason {
     )]
     Singular { evidence: String },
     /// `A` is singular and `b` does not suit it: no `x` solves all rows.
-    #[error("no x solves the system: {evidence}")]
+    #[error("no x solves the system to working precision: {evidence}")]
     Inconsistent { evidence: String, way_out: String },
     /// The residual stopped improving above the tolerance, and rounding errors are too large to accept `x`.
     #[error(

@@ -20,7 +20,7 @@ use weir::solver::live::{
 };
 use weir::solver::matrix_market::{ReadLimits, read_matrix, read_rhs};
 use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Refusal, Step, StopReason};
+use weir::solver::outcome::{Refusal, Step};
 use weir::solver::system::LinearSystem;
 
 use crate::support::{Dense, Draws, dense_solution, system_of};

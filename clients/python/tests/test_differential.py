@@ -153,11 +153,11 @@ def conservation_errors(A: sparse.csr_array, start: np.ndarray, increment: float
     steps, source = 1_000, np.zeros(len(start))
     source[len(start) // 2] = increment * start.mean()
     lu, x, reference = linalg.splu(A.tocsc()), start, start
-    with weir.live(A, start, **options) as system, warnings.catch_warnings():
+    with weir.live(A, start + source, **options) as system, warnings.catch_warnings():
         warnings.simplefilter("error")
         for _ in range(steps):
-            system.update(b=x + source)
             x, reference = system.x, lu.solve(reference + source)
+            system.update(b=x + source)
     ours, theirs = (abs((final - start).sum() / (steps * source.sum()) - 1) for final in (x, reference))
     return ours, theirs
 

@@ -66,6 +66,12 @@ def test_an_unreachable_tolerance_gives_the_best_attainable_accuracy(solve: Any,
     np.testing.assert_allclose(result.x, linalg.spsolve(A.tocsc(), b), rtol=1e-13)
 
 
+@pytest.mark.parametrize("value", [None, "off", float("nan"), -1, 1])
+def test_an_invalid_update_tolerance_is_rejected_by_name(value: Any) -> None:
+    with pytest.raises(weir.InvalidOption, match="update_tolerance"):
+        weir.live([[1]], [1], update_tolerance=value)
+
+
 def test_threads_share_a_factorization() -> None:
     solve = weir.factorized(sparse.eye_array(50) * 2)
     with ThreadPoolExecutor(4) as pool:
@@ -135,6 +141,14 @@ def test_a_closed_valve_is_nearly_singular_through_every_interface(solve: Any) -
     result = solve(*case("closed-valve"))
     assert (result.verdict, result.is_unique) == ("converged", True) and "nearly singular" in result.warning
     assert result.x[4] == pytest.approx(49.74171425266, abs=1e-10)
+
+
+@every_interface
+def test_a_matrix_that_is_a_few_ulps_from_singular_is_solved_with_a_warning(solve: Any) -> None:
+    gap = 2.0**-46
+    result = solve(sparse.csr_array([[1, 1], [1, 1 + gap]]), np.array([1.0, 2.0]))
+    assert result.verdict == "converged" and "nearly singular" in result.warning
+    np.testing.assert_allclose(result.x, [1 - 1 / gap, 1 / gap], rtol=1e-14)
 
 
 @every_interface

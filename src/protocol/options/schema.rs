@@ -50,7 +50,8 @@ pub fn options(components: &mut Components) -> Map<String, Value> {
         "sweep": components.add::<Sweep>(),
         "tolerance": {
             "type": "number", "exclusiveMinimum": 0, "exclusiveMaximum": 1, "default": tolerance,
-            "description": "Solved when `‖b − A x‖₂` is at most this part of `‖b‖₂`, and each row by its own scale.",
+            "description": "Solved when `‖b − A x‖₂` is at most this fraction of `‖b‖₂` and each row is solved by its own scale, \
+                            or when the residual is at the rounding floor.",
         },
         "update_tolerance": {
             "type": "number", "minimum": 0, "exclusiveMaximum": 1, "default": update_tolerance,

@@ -14,6 +14,7 @@ impl Engine {
     /// or for good.
     pub(super) fn give_up(&mut self, reason: StopReason) -> Step {
         self.settle();
+        self.aim = 1.0;
         if matches!(reason, StopReason::PrecisionLimit { .. }) {
             // A factorisation has given what it can, however much of a residual that leaves.
             self.best = None;
@@ -113,6 +114,7 @@ impl Engine {
     /// Ends for a reason that no other method can mend. `x` becomes the best state.
     pub(super) fn stop(&mut self, reason: StopReason) -> Step {
         self.settle();
+        self.aim = 1.0;
         self.restore_best();
         if self.is_solved() {
             return self.finish_converged();

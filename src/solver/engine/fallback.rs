@@ -27,6 +27,11 @@ impl Engine {
         if slow < SLOW_ITERATIONS_MIN || self.iteration < slow || !self.may_fall_back() {
             return None;
         }
+        if self.aim < 1.0 {
+            // The tolerance itself may be met already.
+            self.aim = 1.0;
+            return None;
+        }
         self.settle();
         self.restore_best();
         let evidence = format!("no convergence after {} iterations", self.iteration);

@@ -23,6 +23,7 @@ from weir._solve import (
     Preconditioner,
     Undetermined,
     doubts_about,
+    number_of,
     options_of,
     refuse_others,
     undetermined_of,
@@ -464,7 +465,7 @@ def live(
 ) -> Live:
     """Open a system that stays solved while its numbers change.
 
-    Takes what :func:`weir.solve` takes, and raises what that raises where arrays or options cannot be used.
+    Takes the arguments of :func:`weir.solve` except `time_budget`, and raises the same errors for invalid input.
 
     Where a part of the system has no solution, such as an island of a grid whose loads are not in balance, reading `x`
     raises a :class:`SolveError`. That has an `x` of its own, with the parts that are solved.
@@ -473,8 +474,8 @@ def live(
     ----------
     update_tolerance : float, optional
         After an update, the residual of each row is at most this fraction of the update's mean absolute change, or at
-        the rounding floor. This keeps time stepping from losing small increments. 0 disables the criterion: updates are
-        then cheaper, and those below ``tolerance * norm(b)`` do not move `x`.
+        the rounding floor. This keeps time stepping from losing small increments. In [0, 1). 0 disables the criterion:
+        updates are then cheaper, and those below ``tolerance * norm(b)`` do not move `x`.
 
     Returns
     -------
@@ -493,9 +494,10 @@ def live(
     >>> (after - before).round(3)
     array([ 0.136, -0.045])
     """
-    refuse_others(others)
+    refuse_others(live, others)
     options = options_of(method, preconditioner, tolerance, max_iterations, None, restart, damping, memory_max)
-    return open_live(_server.current(), A, b, options | {"update_tolerance": float(update_tolerance)})
+    options["update_tolerance"] = number_of("update_tolerance", update_tolerance)
+    return open_live(_server.current(), A, b, options)
 
 
 def open_live(server: Server, A: Any, b: Any, options: dict[str, Any]) -> Live:

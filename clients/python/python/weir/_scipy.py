@@ -46,8 +46,8 @@ def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = T
     Raises
     ------
     SolveError
-        No solution exists, where SciPy warns and fills `x` with nan. Where there are many, it is a warning, and `x` is
-        one of them.
+        `A` is singular to working precision, and no solution was found. SciPy returns NaN or huge entries then. If
+        there are many solutions, a warning is issued and `x` is one of them.
     """
     matrix = compressed_of(A)
     is_sparse = sparse.issparse(b)
@@ -68,7 +68,8 @@ def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = T
 def factorized(A: Any) -> Callable[[Any], Array]:
     """Prepare to solve ``A x = b`` for one `b` after the other, in place of :func:`scipy.sparse.linalg.factorized`.
 
-    Uses the same factorization as :func:`spsolve`, computed once. Threads may share the returned function.
+    Uses the same factorization as :func:`spsolve`, computed once. Threads may share the returned function. Each
+    right-hand side costs a round trip to the local server, about a millisecond, so small systems are slower than in SciPy.
 
     Returns
     -------

@@ -6,8 +6,9 @@ import difflib
 import inspect
 import json
 import math
+import numbers
 import uuid
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal, NoReturn
@@ -114,10 +115,11 @@ class Solution:
         by, bound = method_in_words(self.method, self.preconditioner), self.error_bound
         kind = self.error_bound_kind
         off = "error unknown" if kind == "none" else f"every entry within {bound:.2g} ({kind})"
+        floor = " (the rounding floor, above the tolerance)" if self.rounding_limited else ""
         values = np.array2string(self.x, threshold=6, edgeitems=3, prefix="  x = ")
         lines = [
             f"Solution of {len(self.x):,} unknowns by {by}, {self.iterations} iterations, {1e3 * self.elapsed:.3g} ms",
-            f"  relative residual {self.relative_residual:.2g}, {off}",
+            f"  relative residual {self.relative_residual:.2g}{floor}, {off}",
             *(f"  {warning}" for warning in self.warnings),
             f"  x = {values}",
         ]
@@ -145,7 +147,7 @@ def options_of(
     options = {
         "method": method,
         "preconditioner": preconditioner,
-        "tolerance": float(tolerance),
+        "tolerance": number_of("tolerance", tolerance),
         "max_iterations": max_iterations and int(max_iterations),
         "time_budget_ms": max(1, round(1e3 * time_budget)) if time_budget and math.isfinite(time_budget) else None,
         "restart": restart and int(restart),
@@ -159,13 +161,21 @@ OF_SCIPY = {"tol": "tolerance", "rtol": "tolerance", "maxiter": "max_iterations"
 """Names of options there, and here."""
 
 
-def refuse_others(options: Mapping[str, object]) -> None:
-    """Raises a :class:`TypeError` for options that there are not, and says which may be meant."""
-    known = list(inspect.signature(options_of).parameters)
+def number_of(name: str, value: Any) -> float:
+    """Returns the value of an option as a float. Raises :class:`InvalidOption` unless it is a finite number."""
+    if not isinstance(value, numbers.Real) or not math.isfinite(value):
+        raise InvalidOption(f"{name}: expected a finite number, found {value!r}", "invalid_request")
+    return float(value)
+
+
+def refuse_others(function: Callable[..., Any], options: Mapping[str, object]) -> None:
+    """Raises a :class:`TypeError` for options that `function` does not have, with a suggestion."""
+    parameters = inspect.signature(function).parameters.values()
+    known = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
     for name in options:
-        meant = [OF_SCIPY[name]] if name in OF_SCIPY else difflib.get_close_matches(name, known, 1)
-        hint = f"{meant[0]} may be meant" if meant else f"there are {', '.join(known)}"
-        raise TypeError(f"there is no option {name}: {hint}")
+        meant = [OF_SCIPY[name]] if name in OF_SCIPY else difflib.get_close_matches(name, known, 1, 0.75)
+        hint = f"did you mean {meant[0]}?" if meant else f"its options are {', '.join(known)}"
+        raise TypeError(f"weir.{function.__name__} has no option {name}: {hint}")
 
 
 def form_of(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], str]:
@@ -208,7 +218,8 @@ def solve(
     preconditioner : str, optional
         What suits, if it is not given.
     tolerance : float, optional
-        ``‖b − A x‖`` is at most so many times ``‖b‖``, and no row is far off by its own scale.
+        ``‖b − A x‖`` is at most so many times ``‖b‖``, and no row is far off by its own scale. If rounding errors make
+        that impossible, the solution has the best attainable accuracy, and its ``rounding_limited`` is true.
     max_iterations : int, optional
         10,000 if it is not given.
     time_budget : float, optional
@@ -236,7 +247,7 @@ def solve(
     >>> solution.method, solution.error_bound < 1e-12
     ('direct', True)
     """
-    refuse_others(others)
+    refuse_others(solve, others)
     matrix = compressed_of(A)
     options = options_of(method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, memory_max)
     return solve_once(_server.current(), matrix, vector_of(b, matrix.shape[0]), options)

@@ -112,6 +112,18 @@ class Live:
         """See :attr:`weir.Live.error_bound`."""
         return await _threads.do(self._system.server, lambda: self._system.error_bound)
 
+    async def error_bound_kind(self) -> str:
+        """See :attr:`weir.Live.error_bound_kind`."""
+        return await _threads.do(self._system.server, lambda: self._system.error_bound_kind)
+
+    async def rounding_limited(self) -> bool:
+        """See :attr:`weir.Live.rounding_limited`."""
+        return await _threads.do(self._system.server, lambda: self._system.rounding_limited)
+
+    async def undetermined(self) -> tuple[weir.Undetermined, ...]:
+        """See :attr:`weir.Live.undetermined`."""
+        return await _threads.do(self._system.server, lambda: self._system.undetermined)
+
     async def states(self) -> AsyncIterator[State]:
         """See :meth:`weir.Live.states`."""
         follower = self._system.follow()

@@ -1,6 +1,7 @@
 //! Is a matrix singular, and where? Asked of its factor, by what a solve makes of small things: how the last
 //! pivot rounds decides nothing.
 
+use super::condition;
 use super::factor::Factor;
 use crate::solver::iterate::{Iterate, Problem};
 use crate::solver::kernel;
@@ -13,6 +14,10 @@ pub(super) const SUSPICIOUS: f64 = 1e-5;
 
 /// The factor of a regular matrix leaves less than this part of what it solves for, and rounding changes less of it.
 const SOLVED: f64 = 1e-2;
+
+/// A matrix is also nonsingular if refinement contracts by this factor, and its condition number times ε is below it:
+/// its entries would have to change by more than four units in their last place to make it singular.
+const RESOLVED: f64 = 0.25;
 
 /// What a shaken factor is asked, in most cases.
 pub(super) const SOLVES: u64 = 64;
@@ -67,9 +72,15 @@ pub(super) fn find(problem: &Problem, factor: &Factor, question: Question) -> De
     // `A` is regular where its factor `F` solves for it: where `‖I − F⁻¹ A‖ < 1`.
     let mut iterate = Iterate { r: vec![0.0; z.len()], x: z, norm: 0.0, is_true: false };
     residual::measure_accurately(&Problem { rhs: &rhs, ..*problem }, &mut iterate);
-    let mut left = iterate.r;
+    let Iterate { x: z, r: mut left, .. } = iterate;
     factor.solve(&mut left);
-    match sensitivity.max(kernel::max_abs(&left) / size) <= SOLVED {
+    let contraction = kernel::max_abs(&left) / size;
+    // `z` is close to a null vector if there is one, so its condition number is the worst.
+    let is_resolved = || {
+        let condition = condition::skeel(&Problem { rhs: &rhs, ..*problem }, factor, &z);
+        f64::EPSILON * condition <= RESOLVED
+    };
+    match sensitivity.max(contraction) <= SOLVED || contraction <= RESOLVED && is_resolved() {
         true => Dependence::None { sensitivity },
         false => Dependence::Suspected,
     }
