@@ -100,15 +100,6 @@ impl StatedBound {
         self.relative.is_some_and(|relative| relative < THREE_DIGITS)
     }
 
-    /// Returns the proven bound, unless it is loose enough to cause a warning and the estimate is not.
-    pub(crate) fn most_useful(proven: Self, estimate: impl FnOnce() -> Self) -> Self {
-        if proven.is_tight() {
-            return proven;
-        }
-        let estimate = estimate();
-        if estimate.is_tight() || proven.kind == BoundKind::None { estimate } else { proven }
-    }
-
     /// A bound of something that is now `size`.
     pub(crate) fn stated(kind: BoundKind, absolute: f64, size: f64) -> Self {
         let least = (size.abs() - absolute).next_down();

@@ -113,6 +113,8 @@ pub struct Engine {
     /// The caller's guess, where zero took its place.
     replaced_guess: Option<Vec<f64>>,
     midway: Option<Midway>,
+    /// An estimate of `‖A⁻¹‖` from the factorization that checked an iterative solve; 0 without one.
+    inverse_norm: f64,
     /// How good `x` is in the end, once somebody asked.
     accuracy: Option<Accuracy>,
     outcome: Option<Outcome>,
@@ -245,6 +247,7 @@ impl Engine {
             rows_threshold: 0.0,
             replaced_guess: None,
             midway: None,
+            inverse_norm: 0.0,
             accuracy: None,
             outcome: None,
             unwanted: Arc::default(),

@@ -1,6 +1,9 @@
 //! Parts of a system that nothing holds: connected unknowns whose rows all add up to 0, so that any constant may
 //! be added to them. Grids without a slack, islands, circuits without ground, undiscounted chains.
 
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
 use crate::solver::system::Rows;
 
 /// The floating parts, each with its unknowns in ascending order. O(nnz), less where one row shows that there is
@@ -67,6 +70,45 @@ pub(crate) fn roots(rows: Rows) -> Vec<u32> {
         }
     }
     (0..rows.count() as u32).map(|at| root_of(&mut parents, at)).collect()
+}
+
+/// Estimates the most probable state of the Markov chain that contains `start`. `rows` is its generator, with a
+/// symmetric pattern. O(entries of the part · log).
+///
+/// That row is the one to pin: pinning a state with stationary probability `p` amplifies errors by `1 / p`, which is
+/// exponentially large in a chain with drift. Probabilities come from detailed balance along a spanning tree, so they are
+/// exact for reversible chains.
+pub(crate) fn most_visited(rows: Rows, start: u32) -> u32 {
+    let mut logarithms = BTreeMap::from([(start, 0.0_f64)]);
+    let mut queue = VecDeque::from([start]);
+    while let Some(row) = queue.pop_front() {
+        let here = logarithms[&row];
+        for (col, forward) in rows.entries(row as usize) {
+            let backward = rows.value_at(col as usize, row);
+            if let (Entry::Vacant(entry), true) =
+                (logarithms.entry(col), forward != 0.0 || backward != 0.0)
+            {
+                // A stored zero makes a transition one-way, which outweighs any ratio of rates.
+                let logarithm = |rate: f64| rate.abs().max(f64::MIN_POSITIVE).ln();
+                entry.insert(here + logarithm(forward) - logarithm(backward));
+                queue.push_back(col);
+            }
+        }
+    }
+    let largest = logarithms.into_iter().max_by(|(_, one), (_, other)| one.total_cmp(other));
+    largest.map_or(start, |(row, _)| row)
+}
+
+/// Guesses a probable state of any Markov chain: follows the fastest transitions from `start` until a state repeats.
+pub(crate) fn downstream(rows: Rows, start: u32) -> u32 {
+    let (mut row, mut visited) = (start, BTreeSet::new());
+    while visited.insert(row) {
+        let transitions =
+            rows.entries(row as usize).filter(|(col, rate)| *col != row && *rate != 0.0);
+        let fastest = transitions.max_by(|(_, one), (_, other)| one.abs().total_cmp(&other.abs()));
+        row = fastest.map_or(row, |(col, _)| col);
+    }
+    row
 }
 
 /// Looks for rows from which no path leads back out, as in a chain whose other states are left for good. There alone

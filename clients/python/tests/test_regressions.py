@@ -117,6 +117,12 @@ def test_drop_ins_keep_the_relative_accuracy_of_small_entries() -> None:
         np.testing.assert_allclose(solve(A, b).x, expected, rtol=1e-13)
 
 
+@pytest.mark.parametrize("stencil", [(-101.0, 102.0, -1.0), (-3.0, 4.0, -1.0), (-1.0, 4.0, -3.0)])
+def test_drop_ins_keep_small_entries_upstream_of_a_source(stencil: tuple[float, ...]) -> None:
+    A, b = sparse.diags_array(stencil, offsets=[-1, 0, 1], shape=(200, 200), format="csc"), np.eye(200)[100]
+    np.testing.assert_allclose(weir.spsolve(A, b), linalg.spsolve(A, b), rtol=1e-11)
+
+
 def test_a_sparse_inverse_keeps_tiny_entries() -> None:
     A = sparse.csc_array([[1, 0, 0], [-1e-13, 1, 0], [0, -1e9, 1]])
     inverse = weir.spsolve(A, sparse.eye_array(3, format="csc"))
@@ -161,6 +167,32 @@ def test_a_large_null_space_is_not_mistaken_for_an_inconsistency(solve: Any) -> 
         assert result.verdict == "singular" and "could not determine" in result.detail
 
 
+@pytest.mark.parametrize(("n", "down", "up"), [(18, 10.0, 1.0), (100, 2.0, 1.0), (100, 1.0, 2.0), (625, 10.0, 9.0)])
+@pytest.mark.parametrize("batch", [1, 2])
+@pytest.mark.parametrize("solve", [interfaces.by_python, interfaces.by_factorized])
+def test_a_queue_with_drift_is_inconsistent_only_if_it_is(solve: Any, n: int, down: float, up: float, batch: int) -> None:
+    rates = sparse.diags_array([down, up], offsets=[-1, 1], shape=(n, n))
+    if batch > 1:
+        rates = sparse.diags_array([down, 20 * up], offsets=[-1, batch], shape=(n, n))
+    Q = sparse.csr_array(rates - sparse.diags_array(rates.sum(axis=1)))
+    b = Q @ (np.arange(n) % 7 - 3.0)
+    result = solve(Q, b)
+    assert (result.verdict, result.is_unique) == ("converged", False)
+    np.testing.assert_allclose(Q @ result.x, b, atol=1e-5)
+    assert "no x solves" in solve(Q, b + 1).detail
+
+
+@pytest.mark.parametrize("gap", [1e-7, 1e-11])
+@pytest.mark.parametrize("method", ["hybrid", "cg"])
+@pytest.mark.parametrize("solve", [interfaces.by_python, interfaces.by_update])
+def test_the_error_bound_covers_a_weak_mode_that_b_does_not_excite(solve: Any, method: str, gap: float) -> None:
+    smallest_eigenvalue = 8 * np.sin(np.pi / 62) ** 2
+    A = sparse.csr_array(textbook.laplacian(2, "dirichlet", 900) - smallest_eigenvalue * (1 - gap) * sparse.eye_array(900))
+    b = A @ np.random.default_rng(0).uniform(1, 2, 900)
+    result = solve(A, b, method=method)
+    assert np.abs(result.x - textbook.Oracle(A).solve(b)).max() <= 10 * result.bound
+
+
 def test_low_rank_systems_are_called_inconsistent_only_if_they_are() -> None:
     rng = np.random.default_rng(0)
     for _ in range(25):
@@ -186,6 +218,15 @@ def test_a_tiny_pivot_is_no_reason_for_a_warning(solve: Any) -> None:
     result = solve(*case("tiny-corner"))
     assert (result.verdict, result.warning) == ("converged", None)
     np.testing.assert_allclose(result.x, [1, 2], rtol=1e-15)
+
+
+def test_lagrange_multipliers_beside_a_stiff_material_are_refined_to_full_accuracy() -> None:
+    K, constraints = 2e11 * textbook.laplacian(2, "neumann", 144), sparse.eye_array(12, 144)
+    A = sparse.block_array([[K, constraints.T], [constraints, None]], format="csr")
+    # Small integers keep A @ expected exact.
+    expected = np.random.default_rng(0).integers(1, 9, 156).astype(float)
+    result = interfaces.by_python(A, A @ expected)
+    assert np.abs(result.x - expected).max() <= result.bound < 1e-9
 
 
 @every_interface

@@ -17,6 +17,9 @@ use crate::solver::system::LinearSystem;
 /// Unknowns up to which a factorisation judges every iterated `x`: some milliseconds.
 const JUDGED_MAX: usize = 500;
 
+/// The same limit for a matrix that may have eigenvalues near 0 which the iteration never meets.
+const SUSPECT_JUDGED_MAX: usize = 20_000;
+
 impl Engine {
     /// What is known of `‖x* − x‖∞`: proven where `A` is strictly dominant by rows, else estimated, and none where
     /// no digit is certain. Where `A` leaves something open, `x*` is the solution next to `x`.
@@ -74,47 +77,64 @@ impl Engine {
         let is_strict = self.analysis().row_dominance.kind == DominanceKind::Strict;
         let proven = is_strict.then(|| proven_bound(self.system(), &x)).flatten();
         let proven = proven.map(|proven| StatedBound::stated(BoundKind::Proven, proven, size));
-        StatedBound::most_useful(proven.unwrap_or(StatedBound::NONE), || self.estimated_bound(size))
-    }
-
-    /// Estimates the error of `x`, whose largest entry is `size`.
-    fn estimated_bound(&self, size: f64) -> StatedBound {
-        let estimated = match &self.method {
-            Method::Direct(direct) => {
-                let error = direct.error(kernel::max_abs(&self.iterate.x));
-                let error = error.map(|error| self.scaling.unscale_x(error));
-                // The guess may have solved the system.
-                if direct.is_set_up() { error } else { self.error_by_course() }
-            }
-            Method::Jacobi(_)
-            | Method::GaussSeidel(_)
-            | Method::Cg(_)
-            | Method::Bicgstab(_)
-            | Method::Gmres(_) => self.error_of_iterated(),
-        };
-        match estimated.filter(|error| error.is_finite()) {
+        let estimated = |error: Option<f64>| match error.filter(|error| error.is_finite()) {
             Some(error) => StatedBound::stated(BoundKind::Estimated, error, size),
             None => StatedBound::NONE,
+        };
+        match proven {
+            Some(proven) if proven.is_tight() => proven,
+            // A loose proof would cause a false alarm. Only a factorization is reliable enough to overrule it.
+            Some(proven) => {
+                let error = self.error_by_refinement(x.len() <= SUSPECT_JUDGED_MAX);
+                Some(estimated(error)).filter(|it| it.is_tight()).unwrap_or(proven)
+            }
+            None => estimated(self.estimated_error()),
         }
     }
 }
 
 impl Engine {
-    /// By a factorisation, where the system is small, or large entries may hide from a solve that it has fewer than three
-    /// digits; else, and where that would take long, by the course of the solve.
-    fn error_of_iterated(&self) -> Option<f64> {
+    /// Estimates the error by a factorization where that is cheap or the iteration cannot be trusted, and otherwise from
+    /// the history of the iteration.
+    fn estimated_error(&mut self) -> Option<f64> {
+        if let Method::Direct(direct) = &self.method {
+            // The guess may have solved the system.
+            return if direct.is_set_up() {
+                self.error_by_refinement(false)
+            } else {
+                self.error_by_course()
+            };
+        }
         let hidden = hidden_error(&self.problem(), &self.iterate);
-        let part = hidden / kernel::max_abs(&self.iterate.x);
-        let may_hide = Accuracy::certainty(part, 0.0).is_some();
+        let may_hide =
+            Accuracy::certainty(hidden / kernel::max_abs(&self.iterate.x), 0.0).is_some();
         let is_solved = matches!(self.outcome, Some(Outcome::Converged { .. }));
-        let is_judged = self.system().order() <= JUDGED_MAX || (is_solved && may_hide);
-        let judged = if is_judged { self.error_by_factor() } else { None };
+        let is_suspect = self.analysis.h_matrix_without_growth().is_none();
+        let order_max = if is_suspect && is_solved { SUSPECT_JUDGED_MAX } else { JUDGED_MAX };
+        let judged =
+            self.error_by_refinement(self.system().order() <= order_max || (is_solved && may_hide));
         judged.or_else(|| Some(self.error_by_course()?.max(self.scaling.unscale_x(hidden))))
     }
 
+    /// The error according to the refinement of a direct solve. After an iterative solve, that needs a factorization.
+    fn error_by_refinement(&mut self, may_factorize: bool) -> Option<f64> {
+        match &self.method {
+            Method::Direct(direct) => {
+                let error = direct.error(kernel::max_abs(&self.iterate.x));
+                error.map(|error| self.scaling.unscale_x(error))
+            }
+            _ if may_factorize => {
+                let (error, inverse_norm) = self.error_by_factor()?;
+                self.inverse_norm = inverse_norm;
+                Some(error)
+            }
+            _ => None,
+        }
+    }
+
     /// How far an iterated `x` is from what a factorisation makes of it; none where that takes long, for singular
-    /// systems, and before the end.
-    fn error_by_factor(&self) -> Option<f64> {
+    /// systems, and before the end. Also returns an estimate of `‖A⁻¹‖`.
+    fn error_by_factor(&self) -> Option<(f64, f64)> {
         if self.outcome.is_none() || !self.undetermined().is_empty() {
             return None;
         }
@@ -135,7 +155,8 @@ impl Engine {
         let moved = self.iterate.x.iter().zip(&refined.x).map(|(x, refined)| (x - refined).abs());
         // A factor that leaves no digit certain leaves none here.
         let left = direct.error(kernel::max_abs(&refined.x)).unwrap_or(f64::INFINITY);
-        Some(self.scaling.unscale_x(moved.fold(0.0, f64::max) + left))
+        let error = self.scaling.unscale_x(moved.fold(0.0, f64::max) + left);
+        Some((error, direct.inverse_norm(problem.order())))
     }
 }
 

@@ -146,13 +146,14 @@ fn apparent(rows: Rows, analysis: &Analysis) -> Vec<(Pin, Free)> {
     };
     let mut search = ClosedClass::default();
     let floating = floating.into_iter().filter(is_told).map(|part| {
-        let at = match analysis.symmetry.pattern {
+        let at = match (analysis.symmetry.values, analysis.symmetry.pattern) {
             // Any row follows from the others: where most comes together.
-            true => {
+            (true, _) => {
                 let size = |at: &&u32| rows.diagonal(**at as usize).unwrap_or(0.0).abs();
                 *part.iter().max_by(|a, b| size(a).total_cmp(&size(b))).expect("it has unknowns")
             }
-            false => search.row(rows, part[0]),
+            (false, true) => floating::most_visited(rows, part[0]),
+            (false, false) => floating::downstream(rows, search.row(rows, part[0])),
         };
         let at = at as usize;
         (Pin { row: at, col: at }, Free::Together(part))
@@ -268,7 +269,9 @@ impl Engine {
             let left = (rhs[pin.row] - product).abs();
             let norm = solved::row_norm(rows, pin.row);
             let limit = solved::row_limit(norm, rhs[pin.row].abs(), x_max, tolerance);
-            left > ROOM * limit.min(share) && left < CLEAR * unfinished
+            // Without symmetry, the other rows count in the row of a pin with weights that are not known.
+            let may_be_unfinished = !held.analysis.symmetry.values || left < CLEAR * unfinished;
+            left > ROOM * limit.min(share) && may_be_unfinished
         };
         let has_room = self.iterate.norm <= ROOM * threshold;
         if (has_room && !held.pins.iter().any(is_open)) || self.closeness < CLOSEST {
@@ -429,14 +432,7 @@ impl Engine {
         };
         let found = held.pins.iter().filter_map(|pinned| {
             let (w, row) = (dependence(pinned)?, pinned.0.row);
-            let noise = ROUNDING * kernel::max_abs(&w);
-            let terms = || {
-                let held = w.iter().zip(rhs).filter(|(w, _)| w.abs() > noise);
-                held.map(|(w_i, b)| w_i / w[row] * b)
-            };
-            let (sum, size) = terms()
-                .fold((0.0, 0.0), |(sum, size): (f64, f64), term| (sum + term, size + term.abs()));
-            let excess = if sum.abs() <= ROUNDING * size { 0.0 } else { sum };
+            let excess = inconsistency::imbalance(&w, rhs) / w[row];
             excess.is_finite().then_some((row, excess))
         });
         found.collect()

@@ -4,6 +4,7 @@
 use crate::solver::engine::Engine;
 use crate::solver::iterate::{Iterate, Problem};
 use crate::solver::kernel;
+use crate::solver::method::Method;
 use crate::solver::residual;
 use crate::solver::solved;
 
@@ -61,10 +62,15 @@ impl Engine {
         }
     }
 
-    /// `‖A⁻¹‖` from the 2-norm to the infinity norm, as far as the course tells; 0 where it tells nothing.
+    /// Estimates `‖A⁻¹‖` from the 2-norm to the infinity norm; 0 if nothing is known. One solve if there is a factor.
     pub(crate) fn stretch(&self) -> f64 {
         let (way, norm) = self.course();
-        if norm > 0.0 { way / norm } else { 0.0 }
+        let by_course = if norm > 0.0 { way / norm } else { 0.0 };
+        match &self.method {
+            _ if !self.is_unscaled() => by_course,
+            Method::Direct(direct) => by_course.max(direct.inverse_norm(self.iterate.x.len())),
+            _ => by_course.max(self.inverse_norm),
+        }
     }
 
     /// What `‖x* − x‖∞` is estimated to be at most; none where nothing moved.

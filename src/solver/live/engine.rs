@@ -348,8 +348,9 @@ impl LiveEngine {
             (None, LiveEnd::Paused | LiveEnd::Prepared(_) | LiveEnd::Failed(_)) => {}
         }
         self.watch_progress(&done);
-        if self.updates.is_refined && !self.is_settled() {
-            // The tolerance is below the rounding floor. A solve from scratch tells whether x is acceptable.
+        let is_below_floor = self.updates.is_refined && !self.is_settled();
+        if is_below_floor || done.end == LiveEnd::Settled && self.is_ill_conditioned() {
+            // Only a solve from scratch can tell whether x is acceptable.
             self.ask_for_new_solve();
         }
         // A small norm may hide a row that is not solved.
@@ -382,6 +383,8 @@ impl LiveEngine {
             // Every `x` that a path tries is measured.
             self.solved = None;
             self.updates.is_refined = done.0.end == LiveEnd::Settled;
+            let (order, matrix_version) = (self.live.order(), self.live.matrix().version());
+            self.estimate.probe(matrix_version, || path.inverse_norm(order));
         }
         if path.is_ready() && !was_ready {
             // Two factors of one matrix would be one too many.
@@ -514,10 +517,22 @@ impl LiveEngine {
         }
         let row_max = self.row_max();
         let proven = self.proof.overall(&mut self.live, row_max);
-        match self.is_settled() || proven.kind == BoundKind::None {
-            true => StatedBound::most_useful(proven, || self.estimated(self.live.x_max())),
-            false => proven,
+        match proven.kind {
+            BoundKind::None => self.estimated(self.live.x_max()),
+            // A solve from scratch knows whether a loose proof is a false alarm.
+            _ if !proven.is_tight() => {
+                self.bound_of_solve().filter(|it| it.is_tight()).unwrap_or(proven)
+            }
+            BoundKind::Proven | BoundKind::Estimated => proven,
         }
+    }
+
+    /// Whether rounding errors alone may change the third digit of `x`. Such a system gets the diagnosis of a solve from
+    /// scratch. O(1).
+    fn is_ill_conditioned(&self) -> bool {
+        let error = self.estimate.error(self.rounding() * (self.live.order() as f64).sqrt());
+        let bound = |error| StatedBound::stated(BoundKind::Estimated, error, self.x_max());
+        error.is_some_and(|error| !bound(error).is_tight())
     }
 
     /// The estimate for something that is `size`: that of a solve of this very version, or by how `x` has gone. O(n),

@@ -36,6 +36,7 @@ use crate::solver::outcome::{Preparation, StopReason, Work};
 use crate::solver::residual;
 use crate::solver::system::{CsrMatrix, Rows};
 
+pub(crate) use condition::inverse_norm;
 pub(crate) use dependence::Pin;
 use dependence::{Dependence, Question};
 use factor::Factor;
@@ -357,12 +358,11 @@ impl Direct {
         fill: Fill,
     ) -> Advance {
         let columns = Rows::of(matrix);
-        let shaken = match self.shaking {
-            Shaking::Now => Some(dependence::shaken(columns.values)),
-            Shaking::Never | Shaking::Done => None,
+        let values = match self.shaking {
+            Shaking::Now => dependence::shaken(columns.values),
+            Shaking::Never | Shaking::Done => with_diagonal_pivots(columns),
         };
-        let values = shaken.as_deref().unwrap_or(columns.values);
-        let a = SparseColMatRef::new(pattern(columns), Stoppable::of(values));
+        let a = SparseColMatRef::new(pattern(columns), Stoppable::of(&values));
         let mut numeric = NumericLu::new();
         let request =
             symbolic.factorize_numeric_lu_scratch::<Stoppable>(Par::Seq, Default::default());
@@ -508,6 +508,14 @@ impl Direct {
         }
     }
 
+    /// Estimates `‖A⁻¹‖` with one solve: see [`inverse_norm`]. Returns 0 before there is a factor.
+    pub fn inverse_norm(&self, order: usize) -> f64 {
+        match &self.phase {
+            Phase::Factored(factor) => inverse_norm(order, |r| factor.solve(r)),
+            Phase::Unordered | Phase::Symmetric { .. } | Phase::General { .. } => 0.0,
+        }
+    }
+
     /// Takes `A` for regular, however near to a singular matrix it is.
     pub fn take_as_regular(&mut self) {
         self.is_taken_as_regular = true;
@@ -642,6 +650,24 @@ fn columns(rows: Rows<'_>) -> CsrMatrix {
     let Rows { pointers, indices, values, .. } = rows;
     let n = rows.count();
     assembly::transposed(n, pointers, indices, values).into_matrix(n, n)
+}
+
+/// Returns the values of a matrix, with a diagonal entry that only just dominates its column enlarged by one ε.
+///
+/// Partial pivoting then prefers the diagonal in a tie, as SuperLU does. On an M-matrix that avoids all cancellation, so
+/// tiny entries of `x` keep their relative accuracy. Refinement removes the perturbation.
+fn with_diagonal_pivots(columns: Rows<'_>) -> Vec<f64> {
+    const TIE: f64 = 1e-9;
+    let mut values = columns.values.to_vec();
+    for col in 0..columns.count() {
+        let (rows, entries) = columns.row(col);
+        let Ok(at) = rows.binary_search(&(col as u32)) else { continue };
+        let (diagonal, all) = (entries[at].abs(), entries.iter().map(|it| it.abs()).sum::<f64>());
+        if (2.0 * diagonal - all).abs() <= TIE * diagonal {
+            values[columns.pointers[col] as usize + at] *= 1.0 + f64::EPSILON;
+        }
+    }
+    values
 }
 
 /// Tells a pattern from others. O(nnz), much less than an ordering takes.

@@ -15,7 +15,7 @@ use crate::solver::{kernel, residual, solved};
 impl Engine {
     /// Returns the pinned rows whose residual, if they have one, proves that the system is inconsistent.
     ///
-    /// That holds by construction for empty rows and for parts whose rows add up to 0. For the other pins `w` is
+    /// That holds by construction for empty rows, and for parts whose rows add up to 0. For the other pins `w` is
     /// computed and checked, at the cost of one solve each, until one proof is found.
     pub(super) fn dependent_rows(&self, held: &Held) -> BTreeSet<usize> {
         let rows = held.given.rows();
@@ -40,14 +40,28 @@ impl Engine {
         let mut unit = vec![0.0; problem.order()];
         unit[pin.col] = 1.0;
         let transposed = Rows { values, ..Rows::of(&pinned) };
-        let Some(mut w) = direct.solve_transposed_for(&problem, transposed, &unit) else {
+        let Some(w) = direct.solve_transposed_for(&problem, transposed, &unit) else {
             return false;
         };
+        let is_unbalanced = imbalance(&w, problem.rhs) != 0.0;
+        let given = held.given.transposed();
+        let is_null = |w: &[f64]| residual::change_to_singular(Rows::of(&given), w) <= ROUNDING;
         let noise = ROUNDING * kernel::max_abs(&w);
-        w.iter_mut().filter(|w| w.abs() <= noise).for_each(|w| *w = 0.0);
-        let terms = || w.iter().zip(problem.rhs).map(|(w, b)| w * b);
-        let is_null =
-            residual::change_to_singular(Rows::of(&held.given.transposed()), &w) <= ROUNDING;
-        is_null && terms().sum::<f64>().abs() > ROUNDING * terms().map(f64::abs).sum::<f64>()
+        let cleaned: Vec<f64> = w.iter().map(|w| if w.abs() > noise { *w } else { 0.0 }).collect();
+        is_unbalanced && (is_null(&w) || is_null(&cleaned))
     }
+}
+
+/// Returns `wᵀ b`, or 0 if rounding errors could explain it. Entries of `w` at the level of rounding count as errors.
+pub(super) fn imbalance(w: &[f64], rhs: &[f64]) -> f64 {
+    let noise = ROUNDING * kernel::max_abs(w);
+    let (mut sum, mut error) = (0.0, 0.0);
+    for (w, b) in w.iter().zip(rhs) {
+        let term = w * b;
+        match w.abs() > noise {
+            true => (sum, error) = (sum + term, error + ROUNDING * term.abs()),
+            false => error += 2.0 * term.abs(),
+        }
+    }
+    if sum.abs() <= error { 0.0 } else { sum }
 }

@@ -9,6 +9,7 @@
 //! computes `r = b − A x` in twice the working precision, solves `A d = r`, and rounds `x + d` once.
 
 use super::LiveEngine;
+use super::estimate::NormEstimate;
 use super::report::Settlement;
 use crate::solver::accuracy::{Accuracy, BoundKind, StatedBound};
 use crate::solver::analysis::Analysis;
@@ -286,7 +287,9 @@ impl LiveEngine {
         let is_solved = matches!(outcome, Outcome::Converged { .. });
         self.iteration.abandon();
         self.live.replace_x(engine.solution()).expect("a solve ends with a finite x");
-        self.estimate.follow(engine.stretch());
+        let verdict = Verdict::of(&mut engine, version, is_solved);
+        // What was learned about earlier matrices must not make this one look ill conditioned.
+        self.estimate = NormEstimate::of(engine.stretch());
         self.look_at_all_rows();
         self.note_norm(self.live.residual_norm());
         self.relaxation_failed = false;
@@ -301,8 +304,8 @@ impl LiveEngine {
         // The matrix may be another by now.
         let is_present = version >= self.anew.matrix_version;
         let is_delicate = if is_present { engine.is_delicate() } else { self.is_delicate() };
-        self.anew.is_needed = !is_solved || is_delicate;
-        self.anew.verdict = Some(Verdict::of(&mut engine, version, is_solved));
+        self.anew.is_needed = !is_solved || is_delicate || self.is_ill_conditioned();
+        self.anew.verdict = Some(verdict);
         let is_of_use = self.anew.is_needed && is_present;
         let is_reusable = is_solved || engine.holds_factor();
         self.anew.reusable = Some(engine).filter(|_| is_of_use && is_reusable);

@@ -22,12 +22,14 @@ pub(super) struct NormEstimate {
     known: f64,
     /// `Σ |δ|` of the entries changed since.
     moved: f64,
+    /// The version of the matrix that was last probed with a factorization, and the result.
+    probed: Option<(u64, f64)>,
 }
 
 impl NormEstimate {
     /// After a solve that went so far; 0 where it tells nothing.
     pub fn of(stretch: f64) -> Self {
-        Self { known: stretch, moved: 0.0 }
+        Self { known: stretch, moved: 0.0, probed: None }
     }
 
     pub fn entry_changed(&mut self, change: &EntryChange) {
@@ -37,14 +39,22 @@ impl NormEstimate {
     /// Takes in how far `x` went since the last call; 0 if it has not moved.
     pub fn follow(&mut self, stretch: f64) {
         if stretch > 0.0 && self.known * self.moved >= DRIFT_MAX {
-            *self = Self::of(FADING * self.known);
+            *self = Self { probed: self.probed, ..Self::of(FADING * self.known) };
         }
         self.known = self.known.max(stretch);
     }
 
+    /// Calls `inverse_norm` once for each version of the matrix. The updates alone may never excite its weakest mode.
+    pub fn probe(&mut self, matrix_version: u64, inverse_norm: impl FnOnce() -> f64) {
+        if self.probed.is_none_or(|(version, _)| version != matrix_version) {
+            self.probed = Some((matrix_version, inverse_norm()));
+        }
+    }
+
     /// What the error of `x` is estimated to be at most, where the norm of the true residual is at most this.
     pub fn error(&self, residual_norm: f64) -> Option<f64> {
-        let error = SAFETY * self.known * residual_norm;
-        (self.known > 0.0 && error.is_finite()).then_some(error)
+        let known = self.known.max(self.probed.map_or(0.0, |(_, norm)| norm));
+        let error = SAFETY * known * residual_norm;
+        (known > 0.0 && error.is_finite()).then_some(error)
     }
 }

@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 use crate::solver::live::engine::report::{LiveEnd, LiveStop, LiveWork};
 use crate::solver::live::engine::since::Since;
 use crate::solver::live::state::{EntryChange, LiveSystem, RhsChange};
+use crate::solver::method::direct;
 use crate::solver::outcome::{Preparation, Work};
 use crate::solver::updatable_factor::{ChangeRefusal, PathLimits, PathPlan, PathRefusal};
 
@@ -71,6 +72,16 @@ impl Path {
 
     pub fn is_ready(&self) -> bool {
         matches!(self.stage, PathStage::Ready(_))
+    }
+
+    /// Estimates `‖A⁻¹‖` with one solve. Returns 0 without a factorization.
+    pub fn inverse_norm(&mut self, order: usize) -> f64 {
+        let PathStage::Ready(ready) = &mut self.stage else { return 0.0 };
+        direct::inverse_norm(order, |r| {
+            if ready.engine.correct(r).is_err() {
+                r.fill(f64::INFINITY);
+            }
+        })
     }
 
     pub fn rhs_changed(&mut self, change: &RhsChange) {

@@ -1,7 +1,7 @@
-//! Skeel's componentwise condition number, estimated as in LAPACK's `xGERFS`.
+//! Estimates of the conditioning of a matrix, from its factorization.
 
 use super::factor::Factor;
-use super::{columns, refinement};
+use super::{columns, dependence, refinement};
 use crate::solver::iterate::Problem;
 use crate::solver::kernel;
 use crate::solver::system::Rows;
@@ -9,7 +9,7 @@ use crate::solver::system::Rows;
 /// Steps of Hager's method. It nearly always converges in two.
 const STEPS_MAX: usize = 4;
 
-/// Estimates `‖|A⁻¹| (|A| |x| + |b|)‖∞ / ‖x‖∞` from below.
+/// Estimates `‖|A⁻¹| (|A| |x| + |b|)‖∞ / ‖x‖∞`, Skeel's condition number, from below as LAPACK's `xGERFS` does.
 ///
 /// Scaling the rows of the system does not change it. The solves are refined, so the pivot order of `factor` does not
 /// change it either. Each step costs two refined solves.
@@ -44,4 +44,15 @@ pub(super) fn skeel(problem: &Problem, factor: &Factor, x: &[f64]) -> f64 {
         selector[row.expect("one entry is the largest")] = 1.0;
     }
     estimate / kernel::max_abs(x).max(f64::MIN_POSITIVE)
+}
+
+/// Returns `‖A⁻¹ p‖∞ / ‖p‖₂` for a fixed pseudorandom `p`, where `solve` applies `A⁻¹`.
+///
+/// This is how much `A⁻¹` amplifies a residual without structure, such as rounding errors. The response to a particular
+/// `b` can be smaller by any factor.
+pub(crate) fn inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])) -> f64 {
+    let mut probe = dependence::probe(order);
+    let norm = kernel::norm2(&probe);
+    solve(&mut probe);
+    if probe.iter().all(|it| it.is_finite()) { kernel::max_abs(&probe) / norm } else { f64::MAX }
 }

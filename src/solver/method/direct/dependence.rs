@@ -108,7 +108,7 @@ pub(super) fn shaken(values: &[f64]) -> Vec<f64> {
 }
 
 /// Magnitudes from 0.5 to 1 of either sign. All of one size could cancel each other in a whole-numbered null vector.
-fn probe(n: usize) -> Vec<f64> {
+pub(super) fn probe(n: usize) -> Vec<f64> {
     draws().take(n).map(|draw| (0.5 + 0.5 * draw.abs()).copysign(draw)).collect()
 }
 

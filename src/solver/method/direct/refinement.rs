@@ -24,12 +24,14 @@ pub(super) struct Refinement {
     correction: Option<f64>,
     /// What is left of an error after another solve, as seen so far.
     contraction: f64,
+    /// Corrections so far.
+    count: u32,
     /// Another solve would not help.
     pub is_over: bool,
 }
 
 impl Refinement {
-    pub const BEGIN: Self = Self { correction: None, contraction: 0.0, is_over: false };
+    pub const BEGIN: Self = Self { correction: None, contraction: 0.0, count: 0, is_over: false };
 
     /// Whether no correction has been made yet.
     pub fn is_at_start(&self) -> bool {
@@ -38,7 +40,14 @@ impl Refinement {
 
     /// Takes in a correction of an `x` that is now `size` at most.
     pub fn follow(&mut self, correction: f64, size: f64) {
-        if let Some(last) = self.correction {
+        self.count += 1;
+        // If the unknowns are in very different units, the second correction may replace most of the first. Only the
+        // third tells whether they shrink.
+        let is_second_start = self.count == 2
+            && correction.is_finite()
+            && correction > DIGITS * size
+            && self.correction.is_some_and(|first| correction >= SHRINKING * first);
+        if let Some(last) = self.correction.filter(|_| !is_second_start) {
             let contraction = match correction / last {
                 // A correction below the last digit only measures how `x` was rounded.
                 _ if correction <= DIGITS * size => 0.0,
@@ -134,13 +143,18 @@ mod tests {
     }
 
     #[test]
+    fn a_second_correction_as_large_as_the_first_gets_one_more_step() {
+        assert!(course(&[1e5, 1e5, 1e-12]).has_converged());
+    }
+
+    #[test]
     fn doubt_asks_for_more_but_not_of_a_factor_that_gives_no_more() {
         let mut hasty = course(&[1.0, 1e-9]);
         hasty.doubt(1e-4, 1.0);
         assert!(!hasty.is_over);
         hasty.follow(1e-13, 1.0);
         assert!(hasty.has_converged());
-        let mut astray = course(&[1.0, 0.7]);
+        let mut astray = course(&[1.0, 0.7, 0.6]);
         astray.doubt(0.1, 1.0);
         assert!(astray.is_over && !astray.has_converged());
     }
@@ -148,7 +162,7 @@ mod tests {
     #[test]
     fn corrections_that_stay_or_are_no_numbers_tell_nothing() {
         for last in [0.7, f64::NAN, f64::INFINITY] {
-            let refinement = course(&[1.0, last]);
+            let refinement = course(&[1.0, 0.1, last]);
             assert!(refinement.is_over && !refinement.has_converged(), "{last}");
             assert_eq!(refinement.error(1.0), None);
         }
