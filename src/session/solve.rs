@@ -610,7 +610,7 @@ mod tests {
     /// Entry by entry: what a live session holds that has no factor and no hierarchy, in a storm of changes
     /// with new entries among them and at rest.
     #[tokio::test]
-    async fn a_live_session_holds_at_most_40_bytes_an_entry_and_64_a_row() {
+    async fn a_live_session_holds_at_most_40_bytes_an_entry_and_68_a_row() {
         const ORDER: usize = 20_000;
         let clock = Clock::system();
         for entries in [ORDER, 25_000, 40_000, 60_000, 100_000, 140_000] {
@@ -655,7 +655,8 @@ mod tests {
                 nonzeros += report.accepted.new_entries as usize;
                 rest(&mut solve);
                 assert!(solve.is_converged());
-                let (held, most) = (solve.memory_bytes(), (40 * nonzeros + 64 * ORDER) as u64);
+                // 4 of the bytes per row label the connected components, if there are several.
+                let (held, most) = (solve.memory_bytes(), (40 * nonzeros + 68 * ORDER) as u64);
                 assert!(held <= most, "{held} bytes for {nonzeros} entries, at most {most}");
             }
         }

@@ -19,6 +19,18 @@ fn multigrid(method: MethodName) -> SolveOptions {
     SolveOptions { method, preconditioner: Some(PreconditionerName::Amg), ..Default::default() }
 }
 
+/// The residual norm that rounding alone can cause: `(k + 2) ε ‖|A| |x|‖₂` for rows of at most `k` entries.
+fn rounding_floor(system: &LinearSystem, x: &[f64]) -> f64 {
+    let (mut squares, mut longest) = (0.0, 0);
+    for row in 0..system.order() {
+        let (cols, values) = system.rows().row(row);
+        let products = cols.iter().zip(values).map(|(col, a)| (a * x[*col as usize]).abs());
+        squares += products.sum::<f64>().powi(2);
+        longest = longest.max(cols.len());
+    }
+    (longest + 2) as f64 * f64::EPSILON * squares.sqrt()
+}
+
 /// Solves, and holds the engine to what it claims: residual, finiteness and a message.
 fn judged(system: &LinearSystem, options: SolveOptions) -> Result<Solved, Refusal> {
     let solved = solve(system.clone(), None, options.clone())?;
@@ -27,7 +39,8 @@ fn judged(system: &LinearSystem, options: SolveOptions) -> Result<Solved, Refusa
     let measured = residual_norm(system, &solved.x);
     match &solved.outcome {
         Outcome::Converged { .. } => {
-            assert!(measured <= options.tolerance * rhs_norm * (1.0 + 1e-6), "{measured:e}");
+            let allowed = options.tolerance * rhs_norm * (1.0 + 1e-6);
+            assert!(measured <= allowed + rounding_floor(system, &solved.x), "{measured:e}");
         }
         Outcome::Stopped(reason) => assert!(!reason.to_string().is_empty()),
     }
