@@ -48,6 +48,7 @@ use crate::solver::undetermined::Undetermined;
 use crate::solver::watch::{Outlook, Watch};
 
 pub use crate::solver::method::choice::Selection;
+pub(crate) use accuracy::SUSPECT_JUDGED_MAX;
 pub(crate) use handover::Handover;
 pub use other_methods::OtherMethods;
 

@@ -252,3 +252,14 @@ def test_the_diagnosis_does_not_depend_on_row_scaling_or_row_order(seed: int) ->
         assert (result.verdict, result.warning) == ("converged", None)
         assert np.abs(result.x - expected).max() <= 1e-12 * np.abs(expected).max()
         assert result.bound <= 1e-12 * np.abs(expected).max()
+
+
+@pytest.mark.parametrize("method", ["hybrid", "cg"])
+def test_the_bound_grows_when_an_update_makes_the_matrix_nearly_singular(method: str) -> None:
+    L, x = textbook.laplacian(2, "dirichlet", 400), np.random.default_rng(0).uniform(1, 2, 400)
+    A = L - 8 * np.sin(np.pi / 42) ** 2 * (1 - 1e-8) * sparse.eye_array(400)
+    with weir.live(L, L @ x, method=method) as system:
+        interfaces.read(system)
+        system.update(A, A @ (x + 1))
+        result = interfaces.read(system)
+    assert np.abs(result.x - linalg.spsolve(A.tocsc(), A @ (x + 1))).max() <= 10 * result.bound + 1e-6

@@ -18,7 +18,7 @@ use crate::solver::system::LinearSystem;
 const JUDGED_MAX: usize = 500;
 
 /// The same limit for a matrix that may have eigenvalues near 0 which the iteration never meets.
-const SUSPECT_JUDGED_MAX: usize = 20_000;
+pub(crate) const SUSPECT_JUDGED_MAX: usize = 20_000;
 
 impl Engine {
     /// What is known of `‖x* − x‖∞`: proven where `A` is strictly dominant by rows, else estimated, and none where

@@ -30,7 +30,7 @@ use std::sync::atomic::AtomicBool;
 
 use crate::solver::accuracy::{BoundKind, StatedBound};
 use crate::solver::analysis::Analysis;
-use crate::solver::engine::{Engine, Selection};
+use crate::solver::engine::{Engine, SUSPECT_JUDGED_MAX, Selection};
 use crate::solver::live::delta::{CostDelta, DeltaFault, EditFault};
 use crate::solver::live::engine::anew::Anew;
 use crate::solver::live::engine::estimate::NormEstimate;
@@ -349,7 +349,8 @@ impl LiveEngine {
         }
         self.watch_progress(&done);
         let is_below_floor = self.updates.is_refined && !self.is_settled();
-        if is_below_floor || done.end == LiveEnd::Settled && self.is_ill_conditioned() {
+        let is_doubtful = || self.is_ill_conditioned() || self.may_hide_weak_mode();
+        if is_below_floor || done.end == LiveEnd::Settled && is_doubtful() {
             // Only a solve from scratch can tell whether x is acceptable.
             self.ask_for_new_solve();
         }
@@ -533,6 +534,15 @@ impl LiveEngine {
         let error = self.estimate.error(self.rounding() * (self.live.order() as f64).sqrt());
         let bound = |error| StatedBound::stated(BoundKind::Estimated, error, self.x_max());
         error.is_some_and(|error| !bound(error).is_tight())
+    }
+
+    /// Whether `A` has changed so much that it may have become nearly singular, in a direction that no residual has
+    /// shown. A solve from scratch checks that with a factorization. It happens at most once for n changed entries.
+    fn may_hide_weak_mode(&self) -> bool {
+        self.order() <= SUSPECT_JUDGED_MAX
+            && self.estimate.changes() >= self.order()
+            && !self.proof.holds()
+            && !self.has_factorization()
     }
 
     /// The estimate for something that is `size`: that of a solve of this very version, or by how `x` has gone. O(n),

@@ -22,6 +22,8 @@ pub(super) struct NormEstimate {
     known: f64,
     /// `Σ |δ|` of the entries changed since.
     moved: f64,
+    /// Entries changed since the last solve from scratch.
+    changes: usize,
     /// The version of the matrix that was last probed with a factorization, and the result.
     probed: Option<(u64, f64)>,
 }
@@ -29,17 +31,22 @@ pub(super) struct NormEstimate {
 impl NormEstimate {
     /// After a solve that went so far; 0 where it tells nothing.
     pub fn of(stretch: f64) -> Self {
-        Self { known: stretch, moved: 0.0, probed: None }
+        Self { known: stretch, moved: 0.0, changes: 0, probed: None }
     }
 
     pub fn entry_changed(&mut self, change: &EntryChange) {
         self.moved += (change.new - change.old).abs();
+        self.changes += 1;
+    }
+
+    pub fn changes(&self) -> usize {
+        self.changes
     }
 
     /// Takes in how far `x` went since the last call; 0 if it has not moved.
     pub fn follow(&mut self, stretch: f64) {
         if stretch > 0.0 && self.known * self.moved >= DRIFT_MAX {
-            *self = Self { probed: self.probed, ..Self::of(FADING * self.known) };
+            (self.known, self.moved) = (FADING * self.known, 0.0);
         }
         self.known = self.known.max(stretch);
     }
