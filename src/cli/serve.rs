@@ -27,7 +27,7 @@ use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::serve::access::AccessArguments;
 use crate::cli::serve::keeping::KeepingArguments;
 use crate::http::server::{HttpConfig, Running, bind, listen, serve_at};
-use crate::http::tls::Tls;
+use crate::http::transport::tls::Tls;
 use crate::ids::NodeId;
 use crate::node::{Node, Restoration};
 use crate::runtime::clock::Clock;
@@ -232,7 +232,7 @@ impl ServeArguments {
 
 /// What goes to standard error by default. A client of HTTP/2 that was given up is no error of ours.
 const DEFAULT_LOG: &str =
-    "weir=warn,weir::http::access=info,weir::http::tls=info,actix_http::h2=off,error";
+    "weir=warn,weir::http::access=info,weir::http::transport::tls=info,actix_http::h2=off,error";
 
 /// Logs to standard error what `WEIR_LOG` asks for, such as `info,weir=debug`.
 fn start_log() -> Result<(), ExitCode> {

@@ -1,43 +1,15 @@
 //! HTTP: thin adapters between requests and a [`Node`](crate::node::Node). A request becomes
 //! a message, frames become bytes; what happens is decided elsewhere.
 
-mod abortable_body;
 pub mod access;
-mod address;
-mod agents;
-mod body;
-mod certificate;
-mod coding;
-mod connection;
-mod costs;
-mod cross_origin;
-mod entries;
+mod api;
 mod error;
-mod examples;
-mod final_newline;
-mod flush;
-mod form;
-mod hosts;
-mod intake;
-mod negotiation;
+mod middleware;
 pub mod openapi;
 mod pages;
-mod picture;
-mod port;
-mod pump;
-pub mod received;
+pub mod request;
 mod routes;
 pub mod server;
-mod sessions;
 mod shared;
-mod socket_writer;
-mod solution;
-mod solve_document;
-mod solve_stream;
-mod stream_body;
-mod swarm;
-mod text_body;
-pub mod tls;
-mod unread_body;
-mod verify;
+pub mod transport;
 mod websocket;

@@ -8,7 +8,7 @@ use actix_web::web::Path;
 
 use crate::http::error::HttpProblem;
 use crate::http::openapi::guide;
-use crate::http::text_body::in_pieces;
+use crate::http::transport::text_body::in_pieces;
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// The start page, which names its parts as files beside it. Browsers get all of it as one text.

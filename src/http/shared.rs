@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::http::intake::Intake;
+use crate::http::request::intake::Intake;
 use crate::runtime::clock::Clock;
 
 #[derive(Debug, Clone)]

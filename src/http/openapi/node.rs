@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::http::examples;
+use crate::http::api::examples;
 use crate::http::openapi::NODE;
 use crate::http::openapi::operation::Operation;
 use crate::policy::access::Right;

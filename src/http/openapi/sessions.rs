@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::http::address::WAIT_DEFAULT;
+use crate::http::api::sessions::{LINK_VALID_S, LINK_VALID_S_MAX};
+use crate::http::api::solution::INDICES_MAX;
 use crate::http::openapi::SESSIONS;
 use crate::http::openapi::operation::Operation;
 use crate::http::openapi::solving::{add_certainty, streams, wait};
-use crate::http::sessions::{LINK_VALID_S, LINK_VALID_S_MAX};
-use crate::http::solution::INDICES_MAX;
+use crate::http::request::address::WAIT_DEFAULT;
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::access::Right;
 use crate::protocol::certificate::Certificate;

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::http::address::WAIT_MAX;
 use crate::http::openapi::SOLVING;
 use crate::http::openapi::operation::{Content, Operation};
+use crate::http::request::address::WAIT_MAX;
 use crate::ids::SessionId;
 use crate::policy::access::Right;
 use crate::protocol::frame::EndReason;

@@ -25,13 +25,13 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::http::access::{Access, StreamPlace};
-use crate::http::connection::Connection;
-use crate::http::costs::PendingUpdates;
+use crate::http::api::costs::PendingUpdates;
+use crate::http::api::solve_stream;
+use crate::http::api::verify;
 use crate::http::error::HttpProblem;
-use crate::http::intake::DECODED_IN_PLACE_BYTES;
+use crate::http::request::intake::DECODED_IN_PLACE_BYTES;
 use crate::http::shared::Shared;
-use crate::http::solve_stream;
-use crate::http::verify;
+use crate::http::transport::connection::Connection;
 use crate::http::websocket::inbound::{Inbound, Incoming, Text};
 use crate::http::websocket::outbound::{Outgoing, Urgent};
 use crate::http::websocket::subscriptions::Subscriptions;

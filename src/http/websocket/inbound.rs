@@ -8,8 +8,8 @@ use actix_web::web::{Bytes, BytesMut};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::codec::Decoder;
 
-use crate::http::body::{BodyMeter, ROOM_FREE_BYTES};
-use crate::http::intake::Intake;
+use crate::http::request::body::{BodyMeter, ROOM_FREE_BYTES};
+use crate::http::request::intake::Intake;
 
 /// Longest payload of a control frame (RFC 6455 §5.5).
 const CONTROL_BYTES_MAX: u64 = 125;

@@ -14,10 +14,12 @@ use actix_web::web::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use tokio::sync::mpsc;
 
-use crate::http::abortable_body::AbortOnDrop;
-use crate::http::connection::ConnectionShare;
-use crate::http::flush::FlushTimer;
-use crate::http::pump::{BYTES_IN_A_ROW, CHUNK_BYTES, Pump, SHARED_RATIO, WHOLE_BYTES_MIN};
+use crate::http::transport::abortable_body::AbortOnDrop;
+use crate::http::transport::connection::ConnectionShare;
+use crate::http::transport::flush::FlushTimer;
+use crate::http::transport::pump::{
+    BYTES_IN_A_ROW, CHUNK_BYTES, Pump, SHARED_RATIO, WHOLE_BYTES_MIN,
+};
 use crate::http::websocket::subscriptions::{Batch, Feed, Feeds};
 use crate::protocol::frame::Frame;
 use crate::protocol::frame_text::FrameText;

@@ -18,7 +18,7 @@ use tokio::io::copy_bidirectional;
 use tokio::task::LocalSet;
 use tokio_rustls::TlsConnector;
 use weir::http::server::HttpConfig;
-use weir::http::tls::Tls;
+use weir::http::transport::tls::Tls;
 use weir::runtime::config::NodeConfig;
 use weir::solver::gallery::poisson_2d;
 

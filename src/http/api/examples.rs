@@ -1,0 +1,33 @@
+//! `GET /examples/{file}`: real systems to begin with, as Matrix Market files. The start page opens them; any client may.
+
+use actix_web::HttpResponse;
+use actix_web::web::Path;
+
+use crate::http::error::HttpProblem;
+use crate::protocol::problem::{Problem, ProblemKind};
+
+/// Each matrix, and its right-hand side.
+const FILES: [(&str, &str); 4] = [
+    ("ieee118.mtx", include_str!("../../../scenarios/systems/ieee118.mtx")),
+    ("ieee118_b.mtx", include_str!("../../../scenarios/systems/ieee118_b.mtx")),
+    ("case9241pegase.mtx", include_str!("../../../scenarios/systems/case9241pegase.mtx")),
+    ("case9241pegase_b.mtx", include_str!("../../../scenarios/systems/case9241pegase_b.mtx")),
+];
+
+/// One of the files.
+pub async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
+    let found = FILES.into_iter().find(|(name, _)| *name == file.as_str());
+    let (_, text) = found.ok_or_else(|| {
+        Problem::new(ProblemKind::NotFound, "there is no example of this name")
+            .with_way_out(format!("the examples are {}", names().join(", ")))
+    })?;
+    Ok(HttpResponse::Ok()
+        .content_type("text/plain; charset=utf-8")
+        .insert_header(("cache-control", "no-cache"))
+        .body(text))
+}
+
+/// What the files are called.
+pub fn names() -> [&'static str; FILES.len()] {
+    FILES.map(|(name, _)| name)
+}

@@ -1,0 +1,16 @@
+//! The handlers of the HTTP endpoints, and the frame stream that several of them return.
+
+pub(super) mod agents;
+pub(super) mod certificate;
+pub(super) mod coding;
+pub(super) mod costs;
+pub(super) mod entries;
+pub(super) mod examples;
+pub(super) mod picture;
+pub(super) mod sessions;
+pub(super) mod solution;
+pub(super) mod solve_document;
+pub(super) mod solve_stream;
+pub(super) mod stream_body;
+pub(super) mod swarm;
+pub(super) mod verify;

@@ -1,0 +1,135 @@
+//! `POST /api/v1/solve-stream` with `Accept: application/json`: what a solve has come to, in one document.
+//! It is made of the frames that a stream would have had.
+
+use actix_web::HttpResponse;
+
+use crate::http::api::solution::json_with;
+use crate::http::error::HttpProblem;
+use crate::ids::SessionId;
+use crate::protocol::frame::{End, EndReason, FrameBody, Solution};
+use crate::protocol::json::JsonObject;
+use crate::protocol::ndjson::write_accuracy;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::warning::Warning;
+use crate::protocol::warning::write_warning;
+use crate::session::opening::PreparedSession;
+use crate::solver::accuracy::Accuracy;
+use crate::solver::accuracy::StatedBound;
+use crate::solver::options::{MethodName, PreconditionerName};
+use crate::stream::frame_channel::FrameReceiver;
+
+/// What the frames of a solve have said so far.
+#[derive(Default)]
+struct Told {
+    method: Option<(MethodName, PreconditionerName)>,
+    warnings: Vec<Warning>,
+    solution: Option<Solution>,
+    way_out: Option<String>,
+    end: Option<End>,
+}
+
+/// One document tells of one solve, so its session does not stay.
+pub fn solve_once(mut prepared: PreparedSession) -> PreparedSession {
+    if std::mem::take(&mut prepared.stream.live) {
+        let follows_feeds = !std::mem::take(&mut prepared.stream.feeds).is_empty();
+        let option = match std::mem::take(&mut prepared.stream.swarm_enabled) {
+            true => "swarm_enabled",
+            false if follows_feeds => "feeds",
+            false => "live",
+        };
+        prepared.warnings.push(Warning {
+            pointer: format!("/options/{option}"),
+            detail: "ignored: the answer is one document; `POST /api/v1/sessions` opens a session \
+                     that stays"
+                .to_owned(),
+        });
+    }
+    prepared
+}
+
+/// Answers when the solve has ended. A client that leaves ends it.
+///
+/// # Errors
+/// 500 when the session went without an end.
+pub async fn answer(
+    session: SessionId,
+    mut frames: FrameReceiver,
+) -> Result<HttpResponse, HttpProblem> {
+    let mut told = Told::default();
+    while let Some(batch) = frames.next().await {
+        batch.frames().for_each(|frame| told.take(&frame.body));
+    }
+    let Some(end) = told.end.take() else {
+        return Err(Problem::new(ProblemKind::Internal, "the session went without an end").into());
+    };
+    let mut response = HttpResponse::Ok();
+    response
+        .insert_header(("cache-control", "no-store, no-transform"))
+        .insert_header(("vary", "Accept"))
+        .insert_header(("weir-session-id", session.to_string()));
+    let head = told.describe(session, &end);
+    Ok(json_with(response, head, told.solution.map(|solution| solution.x)))
+}
+
+impl Told {
+    fn take(&mut self, body: &FrameBody) {
+        match body {
+            FrameBody::SessionOpened(opened) => {
+                self.method = Some((opened.method, opened.preconditioner));
+                self.warnings.clone_from(&opened.warnings);
+            }
+            FrameBody::Prepared(prepared) => {
+                self.method = Some((prepared.method, prepared.preconditioner));
+            }
+            FrameBody::MethodChanged(change) => {
+                self.method = Some((change.to, change.preconditioner));
+            }
+            FrameBody::Correction(made) => self.method = Some((made.method, made.preconditioner)),
+            FrameBody::Solution(solution) => self.solution = Some(solution.clone()),
+            FrameBody::Error(error) => self.way_out.clone_from(&error.way_out),
+            FrameBody::End(end) => self.end = Some(end.clone()),
+            _ => {}
+        }
+    }
+
+    /// The document up to its `x`, not closed.
+    fn describe(&self, session: SessionId, end: &End) -> Vec<u8> {
+        let Self { method, warnings, solution, way_out, end: _ } = self;
+        let End {
+            reason, detail, iterations, residual_norm, relative_residual, elapsed_ms, ..
+        } = end;
+        let mut head = Vec::with_capacity(512);
+        let mut object = JsonObject::open(&mut head);
+        object
+            .text("session_id", &session.to_string())
+            .flag("converged", *reason == EndReason::Converged)
+            .text("end_reason", reason.as_str())
+            .text("detail", detail);
+        if let Some(way_out) = way_out.as_deref().or_else(|| way_out_of_limit(*reason)) {
+            object.text("way_out", way_out);
+        }
+        if let Some((method, preconditioner)) = method {
+            object.text("method", method.as_str()).text("preconditioner", preconditioner.as_str());
+        }
+        object
+            .integer("iterations", *iterations)
+            .optional_number("residual_norm", *residual_norm)
+            .optional_number("relative_residual", *relative_residual)
+            .number("elapsed_ms", *elapsed_ms);
+        let accuracy = solution.as_ref().and_then(|solution| solution.accuracy.clone());
+        let unknown = || Accuracy::of_bound(StatedBound::NONE);
+        write_accuracy(&mut object, &accuracy.unwrap_or_else(unknown));
+        object.array("warnings", warnings, write_warning);
+        head
+    }
+}
+
+/// What helps where a limit ended the solve that the client has set.
+fn way_out_of_limit(reason: EndReason) -> Option<&'static str> {
+    match reason {
+        EndReason::MaxIterations => Some("raise `max_iterations`"),
+        EndReason::TimeBudget => Some("raise `time_budget_ms`"),
+        EndReason::Draining => Some("send it again when the server is back"),
+        _ => None,
+    }
+}

@@ -1,0 +1,39 @@
+//! `GET /api/v1/swarm`: the servers that keep their sessions in the same store.
+
+use actix_web::{HttpRequest, HttpResponse};
+
+use crate::http::access::Access;
+use crate::http::error::HttpProblem;
+use crate::http::request::negotiation::negotiate;
+use crate::node::{NodeError, Swarm};
+use crate::protocol::status::{SwarmNode, SwarmStatus};
+use crate::runtime::storage::Peer;
+
+/// What this server has seen last.
+pub async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &["application/json"])?;
+    // Session counts require the `metrics` permission.
+    let sessions = match access.node.health().await {
+        Err(NodeError::Forbidden(_)) => None,
+        health => Some(health?.running_sessions),
+    };
+    let swarm = access.node.swarm();
+    let outdated_ms = access.node.outdated_ms();
+    let nodes = swarm.map_or_else(Vec::new, |Swarm { own, others, .. }| {
+        let others = others.into_iter().map(|peer| {
+            let of_peer = sessions.map(|_| peer.sessions);
+            describe(peer, of_peer, false)
+        });
+        [describe(own, sessions, true)].into_iter().chain(others).collect()
+    });
+    let refused_links = sessions.and(access.node.refused_links());
+    let (validators, contradictions) = (access.node.validators(), access.node.contradictions());
+    let status = SwarmStatus { nodes, validators, contradictions, refused_links, outdated_ms };
+    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
+}
+
+fn describe(peer: Peer, sessions: Option<usize>, asked: bool) -> SwarmNode {
+    let Peer { address, host, lease_left, .. } = peer;
+    let lease_left_ms = lease_left.as_millis() as u64;
+    SwarmNode { address: address.to_string(), host, sessions, lease_left_ms, asked }
+}

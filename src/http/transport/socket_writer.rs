@@ -1,0 +1,263 @@
+//! Writes the chunks of a stream to its socket. Through the HTTP dispatcher each of them would be copied into
+//! the buffer of its connection, and all that a connection is made of would be woken for each.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice, Write};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use actix_web::web::{Buf, Bytes};
+
+use crate::http::transport::connection::Connection;
+use crate::http::transport::pump::{BYTES_IN_A_ROW, Pump, SHARED_RATIO};
+use crate::stream::frame_channel::ClientSocket;
+
+/// Up to this size chunks are copied together, which costs less than to have the system gather them.
+const COPIED_BYTES_MAX: usize = 4 << 10;
+/// What a pump has ready is written in one go up to here.
+const GATHERED_BYTES_MAX: usize = SHARED_RATIO * BYTES_IN_A_ROW;
+/// Pieces that the system gathers at a time.
+const SLICES_MAX: usize = 64;
+
+/// How a response body stands in its connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Framing {
+    /// RFC 9112 §7.1; the last chunk is left to the dispatcher.
+    Chunked,
+    /// As it is, after an upgrade.
+    Raw,
+}
+
+/// Resolves when the pump has ended and the system has taken everything, or when the client has gone.
+///
+/// # Errors
+/// The pump has failed.
+pub struct SocketWriter<P> {
+    pump: P,
+    connection: Connection,
+    /// Is told of all that the client takes: a slow one is not a stalled one.
+    client: ClientSocket,
+    framing: Framing,
+    /// What the socket had no room for yet.
+    unsent: VecDeque<Bytes>,
+    has_ended: bool,
+}
+
+impl<P: Pump> SocketWriter<P> {
+    /// The dispatcher must have written all that comes before.
+    pub fn new(pump: P, connection: Connection, client: ClientSocket, framing: Framing) -> Self {
+        Self { pump, connection, client, framing, unsent: VecDeque::new(), has_ended: false }
+    }
+
+    /// Takes what the pump has ready; tells whether it will wake this task when there is more.
+    fn gather(&mut self, context: &mut Context<'_>) -> io::Result<(Vec<Bytes>, bool)> {
+        let (mut chunks, mut bytes) = (vec![], 0);
+        while bytes < GATHERED_BYTES_MAX {
+            match self.pump.poll_chunk(context) {
+                Poll::Ready(Some(chunk)) => chunks.push(chunk?),
+                Poll::Ready(None) => {
+                    self.has_ended = true;
+                    break;
+                }
+                Poll::Pending => return Ok((chunks, true)),
+            }
+            bytes += chunks.last().map_or(0, Bytes::len);
+        }
+        Ok((chunks, false))
+    }
+
+    /// Writes chunks as one; what the socket does not take is kept.
+    fn write(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
+        let bytes: usize = chunks.iter().map(Bytes::len).sum();
+        // A chunk of no bytes would end the body.
+        if bytes == 0 {
+            return Ok(());
+        }
+        let mut text = Vec::with_capacity(bytes.min(COPIED_BYTES_MAX) + 16);
+        if let Framing::Chunked = self.framing {
+            write!(text, "{bytes:x}\r\n")?;
+        }
+        let end = match self.framing {
+            Framing::Chunked => &b"\r\n"[..],
+            Framing::Raw => b"",
+        };
+        if bytes > COPIED_BYTES_MAX {
+            self.unsent.push_back(text.into());
+            self.unsent.extend(chunks);
+            self.unsent.push_back(Bytes::from_static(end));
+            return Ok(());
+        }
+        chunks.iter().for_each(|chunk| text.extend_from_slice(chunk));
+        text.extend_from_slice(end);
+        let taken = match self.connection.socket().try_write(&text) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+            taken => taken?,
+        };
+        if taken < text.len() {
+            self.unsent.push_back(Bytes::from(text).split_off(taken));
+        }
+        Ok(())
+    }
+
+    fn poll_unsent(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let socket = self.connection.socket();
+        while !self.unsent.is_empty() {
+            ready!(socket.poll_write_ready(context))?;
+            let pieces = self.unsent.iter().take(SLICES_MAX);
+            let slices: Vec<IoSlice<'_>> = pieces.map(|piece| IoSlice::new(piece)).collect();
+            match socket.try_write_vectored(&slices) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                taken => {
+                    advance(&mut self.unsent, taken?);
+                    self.client.note_taken();
+                }
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Lets go of the first `bytes` of these pieces.
+fn advance(pieces: &mut VecDeque<Bytes>, mut bytes: usize) {
+    while let Some(first) = pieces.front_mut() {
+        if bytes < first.len() {
+            first.advance(bytes);
+            return;
+        }
+        bytes -= first.len();
+        pieces.pop_front();
+    }
+}
+
+impl<P: Pump + Unpin> Future for SocketWriter<P> {
+    type Output = io::Result<()>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let mut will_wake = false;
+        loop {
+            if ready!(self.poll_unsent(context)).is_err() {
+                break;
+            }
+            if self.has_ended {
+                return Poll::Ready(Ok(()));
+            }
+            if will_wake {
+                // There is nothing more, or it is the turn of others.
+                return Poll::Pending;
+            }
+            let (chunks, wakes) = self.gather(context)?;
+            if self.write(chunks).is_err() {
+                break;
+            }
+            will_wake = wakes;
+        }
+        // Nobody is to take what has arrived for the whole.
+        self.connection.shut_down();
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::rt::net::TcpStream;
+    use futures_util::future::join;
+    use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::http::transport::connection::Wire;
+    use crate::stream::frame_channel::frame_channel;
+
+    /// Gives chunks of these sizes, each filled with its number, and pauses after each.
+    struct Parts {
+        sizes: Vec<usize>,
+        given: usize,
+        pauses: bool,
+    }
+
+    impl Pump for Parts {
+        fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
+            self.pauses = !self.pauses;
+            if self.pauses {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            let chunk = self.sizes.get(self.given).map(|size| vec![self.given as u8; *size]);
+            self.given += 1;
+            Poll::Ready(chunk.map(|chunk| Ok(chunk.into())))
+        }
+    }
+
+    /// What a chunked body carries, without its last chunk.
+    fn unchunked(mut body: &[u8]) -> Vec<u8> {
+        let mut carried = vec![];
+        while !body.is_empty() {
+            let line = body.windows(2).position(|end| end == b"\r\n").unwrap();
+            let size = std::str::from_utf8(&body[..line]).unwrap();
+            let size = usize::from_str_radix(size, 16).unwrap();
+            assert!(size > 0, "the body ends early");
+            let (chunk, rest) = body[line + 2..].split_at(size);
+            carried.extend_from_slice(chunk);
+            body = rest.strip_prefix(b"\r\n").unwrap();
+        }
+        carried
+    }
+
+    /// A client and the server's end of its connection, with hardly any room between them.
+    async fn connected() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap());
+        let (client, accepted) = join(client, listener.accept()).await;
+        let (client, (socket, _)) = (client.unwrap(), accepted.unwrap());
+        set_socket_recv_buffer_size(&client, 4 << 10).unwrap();
+        set_socket_send_buffer_size(&socket, 4 << 10).unwrap();
+        (client, socket)
+    }
+
+    #[actix_web::test]
+    async fn a_client_that_is_in_the_midst_of_a_long_write_has_taken_something() {
+        let (mut client, socket) = connected().await;
+        let clients = ClientSocket::default();
+        let (sender, _receiver) = frame_channel(&clients);
+        let watch = sender.watch();
+        let part = Parts { sizes: vec![1 << 20], given: 0, pauses: false };
+        let connection = Wire::new(socket).connection();
+        let writer = SocketWriter::new(part, connection, clients, Framing::Raw);
+        let reading = async {
+            let (mut half, mut rest) = (vec![0; 1 << 19], vec![]);
+            client.read_exact(&mut half[..1 << 18]).await.unwrap();
+            let early = watch.taken();
+            client.read_exact(&mut half[1 << 18..]).await.unwrap();
+            let later = watch.taken();
+            client.read_to_end(&mut rest).await.unwrap();
+            (early, later)
+        };
+        let (written, (early, later)) = join(writer, reading).await;
+        written.unwrap();
+        assert!(0 < early && early < later, "{early}, then {later}");
+    }
+
+    #[actix_web::test]
+    async fn what_a_socket_has_no_room_for_comes_later_and_in_order() {
+        let sizes = vec![1, 0, 3_000, 4_096, 4_097, 200_000, 5, 3_999, 70_000, 1_000, 1_000, 2];
+        let parts = sizes.iter().enumerate();
+        let expected: Vec<u8> = parts.flat_map(|(at, size)| vec![at as u8; *size]).collect();
+        for framing in [Framing::Raw, Framing::Chunked] {
+            let (mut client, socket) = connected().await;
+            let parts = Parts { sizes: sizes.clone(), given: 0, pauses: false };
+            let writer = SocketWriter::new(
+                parts,
+                Wire::new(socket).connection(),
+                ClientSocket::default(),
+                framing,
+            );
+            let mut taken = vec![];
+            let (written, read) = join(writer, client.read_to_end(&mut taken)).await;
+            written.unwrap();
+            read.unwrap();
+            let carried = if framing == Framing::Raw { taken } else { unchunked(&taken) };
+            assert!(carried == expected, "{framing:?}: {} bytes", carried.len());
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! `GET /ws/solver`, and an upgrade of `/api/v1/solve-stream`: one socket for any number of sessions and
+//! requests. Owns how a socket is opened; reading is `conversation`'s, writing `outbound`'s.
+
+mod conversation;
+mod inbound;
+mod outbound;
+mod subscriptions;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use actix_web::body::BodyStream;
+use actix_web::web::Payload;
+use actix_web::{HttpRequest, HttpResponse};
+use actix_web_actors::ws::handshake;
+use tokio::sync::mpsc;
+
+use crate::http::access::Access;
+use crate::http::error::HttpProblem;
+use crate::http::request::address::query_pairs;
+use crate::http::transport::abortable_body::AbortableBody;
+use crate::http::transport::connection::Connection;
+use crate::http::transport::flush::FlushTimer;
+use crate::http::transport::socket_writer::Framing;
+use crate::http::websocket::conversation::{Conversation, Line};
+use crate::http::websocket::outbound::{Outbound, Urgent};
+use crate::http::websocket::subscriptions::Subscriptions;
+use crate::protocol::json::{Fault, Faults};
+use crate::protocol::options::RequestOptions;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::stream::frame_channel::ClientSocket;
+
+/// Answers that wait to be taken by a socket.
+const ANSWERS_WAITING_MAX: usize = 16;
+
+/// Opens a socket.
+pub async fn open(
+    request: HttpRequest,
+    payload: Payload,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    let flush_interval = flush_interval_of(&request)?;
+    let mut response = handshake(&request).map_err(|error| {
+        let detail = format!("this address speaks the WebSocket protocol: {error}");
+        Problem::new(ProblemKind::UpgradeRequired, detail)
+            .with_way_out(
+                "connect with a WebSocket client (RFC 6455) over HTTP/1.1, or send a system with POST to \
+                 /api/v1/solve-stream",
+            )
+    })?;
+    if *access.draining.borrow() {
+        let detail = "the node is shutting down";
+        return Err(Problem::new(ProblemKind::Draining, detail).into());
+    }
+    let connection = request.conn_data::<Connection>();
+    let (outgoing, control) = mpsc::channel(ANSWERS_WAITING_MAX);
+    let (socket, urgent) = (ClientSocket::default(), Rc::<Urgent>::default());
+    let flush = flush_interval.map(|interval| FlushTimer::new(&access.clock, interval));
+    let place = access.enter()?;
+    let line = Rc::new(Line {
+        shared: access.shared.clone(),
+        access: RefCell::new(access),
+        socket: socket.clone(),
+        urgent: Rc::clone(&urgent),
+        subscriptions: Subscriptions::default(),
+        outgoing,
+        connection: connection.cloned(),
+    });
+    let reader = actix_web::rt::spawn(Conversation::new(line, payload, place).hold());
+    let share = connection.map(Connection::share);
+    let pump = Outbound::new(control, reader, urgent, flush, share);
+    let body = BodyStream::new(AbortableBody::new(pump, socket, &request, Framing::Raw));
+    let response = response.message_body(body).map_err(|error| {
+        Problem::new(ProblemKind::Internal, format!("the socket could not be opened: {error}"))
+    })?;
+    Ok(response.map_into_boxed_body())
+}
+
+/// The one parameter that the address may have.
+fn flush_interval_of(request: &HttpRequest) -> Result<Option<std::time::Duration>, Problem> {
+    let pairs = query_pairs(request);
+    let mut faults = Faults::default();
+    for (name, _) in pairs.iter().filter(|(name, _)| name != "flush_interval_ms") {
+        faults.push(Fault::of_unknown_parameter(name, "`flush_interval_ms`"));
+    }
+    if !faults.is_empty() {
+        return Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults));
+    }
+    let options = RequestOptions::of_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?;
+    Ok(options.stream.flush_interval)
+}
