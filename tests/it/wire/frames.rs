@@ -1,15 +1,19 @@
 //! Every kind of frame, as a line.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use weir::http::openapi::DOCUMENT;
 use weir::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
 use weir::policy::correcting::{Cause, DriftKind};
 use weir::policy::verification::{Claim, Verdict};
 use weir::protocol::announcement::Announcement;
+use weir::protocol::certification::SwarmConsensus;
 use weir::protocol::frame::{
-    ConvergenceSignal, CorrectionMade, CostsAccepted, End, EndReason, EngineUpdate, Frame,
-    FrameBody, Heartbeat, IterationUpdate, LastCheck, LiveUpdate, MethodChanged, Performance,
-    Prepared, SessionOpened, SettledVersion, Solution, StreamError, XPartial,
+    ConvergenceSignal, CorrectionMade, CostsAccepted, DurabilityChanged, End, EndReason,
+    EngineUpdate, Frame, FrameBody, Gap, Heartbeat, IterationUpdate, LastCheck, LiveUpdate,
+    MethodChanged, Performance, Prepared, Restored, SessionOpened, SettledVersion, Solution,
+    StreamError, XPartial,
 };
 use weir::protocol::frame_text::{FrameText, shared_text};
 use weir::protocol::ndjson;
@@ -18,13 +22,14 @@ use weir::protocol::stream_format::StreamFormat;
 use weir::protocol::timestamp::Timestamp;
 use weir::protocol::verification::VerificationResult;
 use weir::protocol::warning::Warning;
-use weir::solver::accuracy::{BoundKind, StatedBound};
+use weir::solver::accuracy::{Accuracy, BoundKind, StatedBound};
 use weir::solver::analysis::Analysis;
 use weir::solver::correction::Correction;
 use weir::solver::live::EngineName;
 use weir::solver::options::{MethodName, PreconditionerName};
 use weir::solver::probe::Probed;
 use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir::solver::undetermined::{Freedom, Undetermined};
 use weir::swarm::message::{Answer, CallId, Message};
 
 use crate::http::contract::check_frame;
@@ -110,7 +115,7 @@ fn live_update() -> FrameBody {
     }))
 }
 
-fn check() -> FrameBody {
+pub fn verification_result() -> VerificationResult {
     let (tolerance, x_max) = (1e-5, 1.0);
     let claim =
         Claim { order: 1_000, residual_threshold: 1e-6, tolerance, x_max, is_settled: true };
@@ -123,7 +128,7 @@ fn check() -> FrameBody {
         let (size, rhs, norm, entries) = (1.0, 1.0, 1.0, 5);
         Probed { row, residual, size, rhs, norm, entries, is_tracked, is_intact: true }
     };
-    FrameBody::VerificationResult(Box::new(VerificationResult {
+    VerificationResult {
         probe_id: ProbeId(0x1234),
         checked_version: SystemVersion(40),
         iteration: 39,
@@ -133,7 +138,7 @@ fn check() -> FrameBody {
         escalated: false,
         correction_applied: true,
         verification_time_ms: 0.25,
-    }))
+    }
 }
 
 fn bodies() -> Vec<FrameBody> {
@@ -186,7 +191,7 @@ fn bodies() -> Vec<FrameBody> {
             settled_version: Some(SystemVersion(41)),
             skipped: 0,
         }),
-        check(),
+        FrameBody::VerificationResult(Box::new(verification_result())),
         FrameBody::Solution(Solution {
             accuracy: None,
             iteration: 55,
@@ -218,7 +223,107 @@ fn bodies() -> Vec<FrameBody> {
             elapsed_ms: 12.5,
             flops: 123,
         }),
+        FrameBody::Gap(Gap { from_sequence: FrameSequence(3), continues_after: FrameSequence(9) }),
+        FrameBody::Restored(Restored { kept_version: SystemVersion(41), restorations: 1 }),
+        FrameBody::Durability(DurabilityChanged { is_kept: true, detail: None }),
     ]
+}
+
+/// Frames with the optional fields that [`bodies`] leaves out or sets, and with norms that overflow.
+fn unusual_bodies() -> Vec<FrameBody> {
+    let FrameBody::IterationUpdate(update) = update(1) else { unreachable!() };
+    let undetermined = Undetermined {
+        freedom: Freedom::Constant,
+        unknowns: vec![0, 1],
+        count: 2,
+        row: 1,
+        col: 1,
+        excess: 0.0,
+    };
+    let accuracy = Accuracy {
+        error_bound: StatedBound { kind: BoundKind::Estimated, absolute: 0.5, relative: None },
+        certainty: Some("no digit of x is certain".into()),
+        rounding_limited: true,
+        undetermined: vec![undetermined],
+        undetermined_more: 3,
+    };
+    let solution = |accuracy: Accuracy| Solution {
+        iteration: 2,
+        residual_norm: f64::INFINITY,
+        relative_residual: f64::INFINITY,
+        converged: false,
+        accuracy: Some(accuracy),
+        x: Arc::new(vec![1.0, 2.0]),
+    };
+    vec![
+        FrameBody::IterationUpdate(Box::new(IterationUpdate {
+            residual_norm: f64::INFINITY,
+            relative_residual: f64::INFINITY,
+            convergence_rate: None,
+            skipped: 2,
+            withheld: 5,
+            live: Some(LiveUpdate {
+                converged: false,
+                settled: None,
+                engine: None,
+                error_bound: StatedBound::NONE,
+            }),
+            swarm_consensus: Some(SwarmConsensus {
+                participating_nodes: 4,
+                agreement_level: 0.75,
+                certified_version: Some(SystemVersion(40)),
+            }),
+            ..*update
+        })),
+        FrameBody::Correction(Box::new(CorrectionMade {
+            iteration: 44,
+            cause: Cause::Divergence,
+            severity: None,
+            action: Correction::OtherMethod,
+            method: MethodName::Gmres,
+            preconditioner: PreconditionerName::Ilu,
+            damping: None,
+            believed_norm: None,
+            residual_norm: Some(f64::INFINITY),
+            repaired_rows: 0,
+        })),
+        FrameBody::ConvergenceSignal(ConvergenceSignal {
+            residual_threshold: f64::INFINITY,
+            consecutive_iterations: 10,
+            swarm_agreement: Some(0.75),
+            residual_norm: f64::INFINITY,
+            iterations_below_threshold: 0,
+            swarm_consensus: Some(0.5),
+            converged: false,
+            settled_version: None,
+            skipped: 2,
+        }),
+        FrameBody::Solution(solution(accuracy)),
+        FrameBody::Snapshot(solution(Accuracy::of_bound(StatedBound::NONE))),
+        FrameBody::Durability(DurabilityChanged {
+            is_kept: false,
+            detail: Some("the disk is full".into()),
+        }),
+        FrameBody::Heartbeat(Heartbeat { iteration: 55, uptime_ms: 15, outdated_ms: Some(250) }),
+        FrameBody::Error(StreamError {
+            kind: ProblemKind::Singular,
+            detail: "row 1 is empty".into(),
+            way_out: None,
+        }),
+        FrameBody::End(End {
+            reason: EndReason::Diverged,
+            detail: "the residual overflowed".into(),
+            iterations: 55,
+            residual_norm: Some(f64::INFINITY),
+            relative_residual: Some(f64::INFINITY),
+            elapsed_ms: 12.5,
+            flops: 123,
+        }),
+    ]
+}
+
+fn all_bodies() -> impl Iterator<Item = FrameBody> {
+    bodies().into_iter().chain(unusual_bodies())
 }
 
 fn line(frame: &Frame) -> Vec<u8> {
@@ -229,16 +334,19 @@ fn line(frame: &Frame) -> Vec<u8> {
 
 #[test]
 fn every_frame_is_one_line_of_json() {
-    let mut lines = String::new();
-    for (position, body) in bodies().into_iter().enumerate() {
+    let (mut lines, mut types) = (String::new(), BTreeSet::new());
+    for (position, body) in all_bodies().enumerate() {
         let line = line(&frame(position as u64 + 1, body));
         let text = std::str::from_utf8(&line).unwrap();
         assert_eq!(text.find('\n'), Some(text.len() - 1));
         let value: serde_json::Value = serde_json::from_str(text).unwrap();
         assert_eq!(value["sequence"], position as u64 + 1);
         check_frame(&value);
+        types.insert(value["type"].to_string());
         lines.push_str(&without_analysis(text, &value));
     }
+    let described = DOCUMENT["components"]["schemas"]["Frame"]["oneOf"].as_array().unwrap();
+    assert_eq!(types.len(), described.len(), "every frame type has an example");
     insta::assert_snapshot!(lines);
 }
 
@@ -370,7 +478,7 @@ fn an_event_carries_the_line_with_its_name_and_an_id_of_its_own() {
 
 #[test]
 fn every_frame_arrives_at_another_node_as_it_was() {
-    for body in bodies() {
+    for body in all_bodies() {
         let sent = Message::Reply(CallId(1), Ok(Answer::Frames(vec![Arc::new(frame(7, body))])));
         assert_eq!(Message::from_bytes(&sent.to_bytes(usize::MAX).unwrap()), Ok(sent));
     }
