@@ -13,15 +13,14 @@ mod harness;
 use std::time::Duration;
 
 use cpu_time::ProcessTime;
+use weir::runtime::clock::Clock;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, Outcome, Step};
+use weir_solver::preconditioner::amg::{Hierarchy, Symmetry};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions};
+
 use harness::systems::{system, title};
 use harness::{Contender, Timed, milliseconds, print_race, race, timed};
-use weir::runtime::clock::Clock;
-use weir::solver::amg::{Hierarchy, Symmetry};
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Outcome, Step};
-use weir::solver::system::LinearSystem;
 
 /// The systems, by the letters of the goals.
 const SYSTEMS: [(&str, Symmetry); 3] =

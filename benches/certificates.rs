@@ -12,12 +12,13 @@ use std::os::unix::fs::FileExt;
 use std::process::Command;
 use std::time::Duration;
 
+use serde_json::json;
+use weir::runtime::clock::Clock;
+use weir_solver::advanced::LinearSystem;
+
 use harness::http::{Storm, exchange, norm_infinity, open_session_with, send_storm};
 use harness::process::{Process, ask};
 use harness::{median, timed};
-use serde_json::json;
-use weir::runtime::clock::Clock;
-use weir::solver::system::LinearSystem;
 
 const RUNS: usize = 5;
 const CERTIFICATES: usize = 500;

@@ -18,19 +18,17 @@ mod storm;
 
 use std::time::Duration;
 
-use harness::single::{Asked, Prepared, ask, charged, dominant_grid, gauss_seidel};
-use harness::{arguments, kept, median, timed};
 use weir::runtime::clock::Clock;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::options::SolveOptions;
-use weir::solver::outcome::Step;
-use weir::solver::proof::entry::{
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::entries::{
     Accuracy, EntryEstimate, EntryQuery, Inquiry, InquiryOptions, Patience, PushSpace,
     bidirectional, push,
 };
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::{Engine, LinearSystem, Step};
+use weir_solver::{SolveOptions, gallery};
+
+use harness::single::{Asked, Prepared, ask, charged, dominant_grid, gauss_seidel};
+use harness::{arguments, kept, median, timed};
 
 fn report(
     prepared: &Prepared,

@@ -19,12 +19,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use harness::http::open_session;
-use harness::{milliseconds, quantile};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use weir::runtime::clock::Clock;
 use weir::runtime::moment::Moment;
-use weir::solver::gallery;
+use weir_solver::gallery;
+
+use harness::http::open_session;
+use harness::{milliseconds, quantile};
 
 /// Clients that connect and never read.
 const STALLED: usize = 10;

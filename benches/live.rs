@@ -15,14 +15,14 @@ mod harness;
 use std::time::Duration;
 
 use cpu_time::ProcessTime;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LiveSystem, Step};
+use weir_solver::live::{Ground, RelaxationEnd, RelaxationProof};
+use weir_solver::{Change, CostDelta, MethodName, PreconditionerName, SolveOptions};
+
 use harness::changes::{Draws, Target, change};
 use harness::systems::{system, title};
 use harness::{arguments, flag, median, quantile};
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::live::{Change, CostDelta, Ground, LiveSystem, RelaxationEnd, RelaxationProof};
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::Step;
 
 /// The systems, by the letters of the goals.
 const SYSTEMS: [&str; 3] = ["a", "b", "f"];

@@ -19,12 +19,13 @@ use faer::sparse::linalg::cholesky::{
 };
 use faer::sparse::{SparseColMatRef, SymbolicSparseColMatRef};
 use faer::{Conj, MatMut, Par, Side};
+use weir::runtime::clock::Clock;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::direct::updatable::{PathEngine, PathLimits, PathPlan};
+use weir_solver::gallery;
+
 use harness::places::{BATCH, Place, places, typical};
 use harness::{arguments, median, systems, timed};
-use weir::runtime::clock::Clock;
-use weir::solver::gallery;
-use weir::solver::system::LinearSystem;
-use weir::solver::updatable_factor::{PathEngine, PathLimits, PathPlan};
 
 fn main() {
     let asked = arguments();

@@ -16,12 +16,12 @@ mod harness;
 use std::time::Duration;
 
 use cpu_time::ProcessTime;
+use weir_solver::advanced::{EngineName, LinearSystem, LiveEngine};
+use weir_solver::{Change, CostDelta, gallery};
+
 use harness::changes::{Draws, Target, change};
 use harness::session::{Contender, Tally, solved};
 use harness::{arguments, flag, systems};
-use weir::solver::gallery;
-use weir::solver::live::{Change, CostDelta, EngineName, LiveEngine};
-use weir::solver::system::LinearSystem;
 
 /// In the order in which they are taken.
 const SYSTEMS: [&str; 8] = ["a", "e", "g", "p", "f", "c", "d", "b"];

@@ -15,8 +15,8 @@ use std::time::Duration;
 use serde_json::json;
 use weir::protocol::request_text::json_request;
 use weir::runtime::clock::Clock;
-use weir::solver::gallery;
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
 
 use harness::http::{Storm, exchange, norm_infinity, open_session, send_storm};
 use harness::process::{Process, ask};

@@ -13,12 +13,13 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use harness::http::start_server;
-use harness::{Contender, Timed, print_race, quantile, race, timed};
 use weir::protocol::request_text::json_request;
 use weir::protocol::solve::SolveRequest;
 use weir::runtime::clock::Clock;
-use weir::solver::gallery;
+use weir_solver::gallery;
+
+use harness::http::start_server;
+use harness::{Contender, Timed, print_race, quantile, race, timed};
 
 /// Reading a body into a system's arrays, against a generic reader and against copying the bytes.
 fn race_parsers(clock: &Clock) {

@@ -16,12 +16,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cpu_time::ProcessTime;
+use serde_json::{Value, json};
+use weir::runtime::clock::Clock;
+use weir_solver::advanced::LinearSystem;
+
 use harness::http::{Storm, norm_infinity, open_session_with, send_storm, start_server};
 use harness::systems::system;
 use harness::{arguments, flag, milliseconds, quantile};
-use serde_json::{Value, json};
-use weir::runtime::clock::Clock;
-use weir::solver::system::LinearSystem;
 
 /// Changes a second while checks are asked for, and while a session checks itself.
 const RATE: u64 = 10_000;

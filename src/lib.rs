@@ -1,7 +1,7 @@
 //! weir keeps large sparse linear systems solved while their numbers change.
 //!
 //! Layers, each naming only what stands before it:
-//! `ids → solver → policy → protocol → runtime → stream → session → swarm → node → http | simulation → cli`.
+//! `ids → solver → formats | layout → policy → protocol → runtime → stream → session → swarm → node → http | simulation → cli`.
 //! `ARCHITECTURE.md` has the map, the invariants and where to start reading.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -9,6 +9,7 @@
 pub mod cli;
 pub mod http;
 pub mod ids;
+pub mod layout;
 pub mod node;
 pub mod policy;
 pub mod protocol;
@@ -17,8 +18,6 @@ pub mod session;
 pub mod simulation;
 pub mod stream;
 pub mod swarm;
-
-pub use weir_solver::solver;
 
 /// Vectors of a solve that ends are taken up by the next one instead of going back to the kernel and
 /// coming again page by page; requests allocate on one thread and free on another.

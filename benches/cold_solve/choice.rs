@@ -7,12 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use cpu_time::ThreadTime;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Outcome, Step};
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, Outcome, Step};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions, gallery};
 
 use crate::harness::systems::read_system;
 use crate::harness::{Contender, Timed, milliseconds, race};

@@ -21,16 +21,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use cpu_time::ProcessTime;
+use weir::runtime::clock::Clock;
+use weir_formats::matrix_market::{write_matrix, write_vector};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, Outcome, Step};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions};
+
 use harness::product::race_product;
 use harness::systems::{read_system, system, title};
 use harness::{Contender, Timed, flag, median, print_race, race, timed};
-use weir::runtime::clock::Clock;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::matrix_market::{write_matrix, write_vector};
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Outcome, Step};
-use weir::solver::system::LinearSystem;
 
 /// The systems, by the letters of the goals.
 const SYSTEMS: [&str; 6] = ["a", "b", "c", "d", "e", "g"];
@@ -155,7 +154,8 @@ impl Solved {
 /// The alternative that needs no library: BiCGSTAB (CG where `A` is symmetric) with a Jacobi
 /// preconditioner on `sprs`, as the textbook has it (Saad, Algorithms 7.7 and 9.1).
 mod textbook {
-    use weir::solver::system::{CsrMatrix, LinearSystem};
+    use weir_solver::CsrMatrix;
+    use weir_solver::advanced::LinearSystem;
 
     fn product(a: &CsrMatrix, x: &[f64]) -> Vec<f64> {
         let mut y = vec![0.0; x.len()];

@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use cpu_time::ProcessTime;
 use weir::runtime::clock::Clock;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Outcome, Step};
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, Outcome, Step};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions};
 
 use crate::harness::systems::{system, write_raw};
 use crate::harness::{median, with_threads};

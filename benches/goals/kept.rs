@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cpu_time::ProcessTime;
-use weir::solver::live::{Change, CostDelta, EngineName};
+use weir_solver::advanced::EngineName;
+use weir_solver::{Change, CostDelta};
 
 use crate::harness::changes::Rounds;
 use crate::harness::session::{Contender, Tally, solved};

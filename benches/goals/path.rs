@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use weir::runtime::clock::Clock;
-use weir::solver::live::{Change, CostDelta};
-use weir::solver::updatable_factor::{PathEngine, PathLimits, PathPlan};
+use weir_solver::direct::updatable::{PathEngine, PathLimits, PathPlan};
+use weir_solver::{Change, CostDelta};
 
 use crate::harness::places::{BATCH, places, typical};
 use crate::harness::session::{Contender, Tally, solved};

@@ -1,8 +1,8 @@
 //! G10 and G11: single entries without a solve. G12: no proven bound fails.
 
 use weir::runtime::clock::Clock;
-use weir::solver::gallery;
-use weir::solver::proof::entry::{bidirectional, push};
+use weir_solver::advanced::entries::{bidirectional, push};
+use weir_solver::gallery;
 
 use crate::harness::single::{Asked, Prepared, ask, dominant_grid, gauss_seidel};
 use crate::harness::{timed, with_threads};

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use weir::solver::gallery::draws;
-use weir::solver::live::{Change, CostDelta, LiveSystem};
+use weir_solver::advanced::{LiveSystem, draws};
+use weir_solver::{Change, CostDelta};
 
 /// Each change multiplies what it meets by 1 plus or minus this.
 const CHANGE: f64 = 1e-3;

@@ -11,7 +11,7 @@ use weir::protocol::request_text::json_request;
 use weir::runtime::clock::Clock;
 use weir::runtime::config::NodeConfig;
 use weir::runtime::moment::Moment;
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
 
 use super::changes::Draws;
 

@@ -6,11 +6,9 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use weir::policy::planning::Governor;
 use weir::runtime::clock::Clock;
-use weir::solver::accuracy::BoundKind;
-use weir::solver::gallery;
-use weir::solver::live::{Change, CostDelta, LiveEnd, LiveEngine};
-use weir::solver::proof::{SearchLimits, find};
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::{LinearSystem, LiveEnd, LiveEngine};
+use weir_solver::bounds::{SearchLimits, find};
+use weir_solver::{BoundKind, Change, CostDelta, gallery};
 
 use super::session::solved;
 use super::timed;

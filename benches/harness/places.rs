@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weir::runtime::clock::Clock;
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
 
 use super::changes::Draws;
 use super::{median, quantile, timed};

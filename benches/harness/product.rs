@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use rayon::prelude::*;
 use weir::runtime::clock::Clock;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions};
 
 use super::{Contender, Measured, Timed, race, timed};
 

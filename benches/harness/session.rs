@@ -5,12 +5,9 @@ use std::time::Duration;
 
 use cpu_time::ProcessTime;
 use weir::policy::planning::Governor;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::live::{EngineName, LiveEnd, LiveEngine};
-use weir::solver::options::SolveOptions;
-use weir::solver::outcome::Step;
-use weir::solver::system::LinearSystem;
+use weir_solver::SolveOptions;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, EngineName, LinearSystem, LiveEnd, LiveEngine, Step};
 
 /// Solved to 1e-8 by `hybrid`. The update tolerance is off, so that the strategies and their peers have the same goal.
 pub fn solved(system: LinearSystem) -> LiveEngine {

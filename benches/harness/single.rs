@@ -5,15 +5,13 @@ use std::time::Duration;
 use cpu_time::ProcessTime;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::options::{MethodName, SolveOptions};
-use weir::solver::proof::entry::{
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::entries::{
     Accuracy, EntryEstimate, EntryQuery, Known, Patience, PushSpace, Stored,
 };
-use weir::solver::proof::{ErrorBound, SearchLimits, Witness, find};
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::{Engine, LinearSystem};
+use weir_solver::bounds::{ErrorBound, SearchLimits, Witness, find};
+use weir_solver::{MethodName, SolveOptions, gallery};
 
 use super::median;
 

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Result, Write};
 use std::path::Path;
 
-use weir::solver::gallery;
-use weir::solver::matrix_market::{ReadLimits, read_matrix, read_rhs};
-use weir::solver::system::LinearSystem;
+use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
 
 pub const TITLES: [(&str, &str); 7] = [
     ("a", "random asymmetric dominant, n = 10,000, nnz = 50,000"),

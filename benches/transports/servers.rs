@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::json;
-use weir::solver::gallery;
+use weir_solver::gallery;
 
 use crate::AS_AXUM;
 use crate::harness::http::{exchange, open_session_with};

@@ -8,13 +8,13 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
 
 use crate::cli::picture::{Picture, cells_max};
 use crate::cli::{Form, fail};
+use crate::layout::sparsity::DensityGrid;
 use crate::runtime::system_files::{FileError, read_matrix_file};
-use crate::solver::analysis::Analysis;
-use crate::solver::sparsity::DensityGrid;
-use crate::solver::system::LinearSystem;
 
 const EXAMPLES: &str = "\
 Examples:

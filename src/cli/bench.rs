@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use weir_solver::gallery::GalleryError;
 
 use crate::cli::bench::chart::Chart;
 use crate::cli::bench::storm::{State, Storm, StormError, Told};
 use crate::cli::generate::Kind;
 use crate::cli::text::{grouped, seconds};
-use crate::solver::gallery::GalleryError;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -13,6 +13,7 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
+use weir_solver::advanced::LinearSystem;
 
 use crate::cli::demo::client::{ClientError, HttpAnswer, Streamed};
 use crate::cli::demo::curve::Curve;
@@ -25,7 +26,6 @@ use crate::node::Node;
 use crate::protocol::request_text::json_request;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
-use crate::solver::system::LinearSystem;
 
 const TOLERANCE: f64 = 1e-8;
 
@@ -56,7 +56,7 @@ enum DemoError {
     #[error("cg was not refused on an indefinite matrix")]
     NotRefused,
     #[error(transparent)]
-    Gallery(#[from] crate::solver::gallery::GalleryError),
+    Gallery(#[from] weir_solver::gallery::GalleryError),
     #[error("the server failed: {0}")]
     Server(std::io::Error),
 }

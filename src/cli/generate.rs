@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use weir_formats::matrix_market::{write_matrix, write_vector};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery::{self, GalleryError};
 
 use crate::cli::text::grouped;
-use crate::solver::gallery::{self, GalleryError};
-use crate::solver::matrix_market::{write_matrix, write_vector};
-use crate::solver::system::LinearSystem;
 
 const EXAMPLES: &str = "\
 Examples:

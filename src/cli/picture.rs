@@ -8,7 +8,8 @@ mod glyphs;
 use std::fmt::Write as _;
 
 use crate::cli::text::grouped;
-use crate::solver::sparsity::DensityGrid;
+use crate::layout::sparsity::DensityGrid;
+
 use canvas::{Canvas, Colour};
 
 /// Pixels that the pattern takes at most, along a side.
@@ -223,8 +224,9 @@ fn base64(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::gallery::poisson_2d;
+
     use super::*;
-    use crate::solver::gallery::poisson_2d;
 
     #[test]
     fn base64_pads_as_the_standard_shows() {

@@ -17,17 +17,17 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use signal_hook::flag;
+use weir_formats::edge_table::EdgeTableError;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::entries::InquiryFault;
+use weir_solver::advanced::{Engine, OptionFault, Refusal};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions, Sweep};
 
 use crate::cli::duration::parse_duration;
 use crate::cli::{Form, fail};
 use crate::runtime::clock::Clock;
-use crate::runtime::edge_table::EdgeTableError;
 use crate::runtime::system_files::{FileError, read_vector};
-use crate::solver::analysis::Analysis;
-use crate::solver::engine::Engine;
-use crate::solver::options::{MethodName, OptionFault, PreconditionerName, SolveOptions, Sweep};
-use crate::solver::outcome::Refusal;
-use crate::solver::proof::entry::InquiryFault;
+
 use drive::{Limits, drive};
 use input::{Input, NetworkArguments};
 use output::{check_writable, write_solution};

@@ -7,6 +7,10 @@ use std::sync::Arc;
 
 use clap::Args;
 use serde::Deserialize;
+use weir_formats::matrix_file::{MatrixFileError, read_rhs};
+use weir_formats::matrix_market::MatrixMarketError;
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::{LinearSystem, Replica, assemble};
 
 use super::keygen::{at, read_list};
 use super::{Form, fail};
@@ -14,11 +18,6 @@ use crate::protocol::certificate::{Certificate, Statement, matrix_digest, vector
 use crate::protocol::solve::{SolveRequest, invalid_system};
 use crate::protocol::validators::Validators;
 use crate::runtime::system_files::read_matrix_file;
-use crate::solver::assembly::assemble;
-use crate::solver::matrix_file::{MatrixFileError, read_rhs};
-use crate::solver::matrix_market::MatrixMarketError;
-use crate::solver::replica::Replica;
-use crate::solver::system::{CsrMatrix, LinearSystem};
 
 const EXAMPLES: &str = "\
 Exit codes:

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actix::{Message, Recipient};
 use tokio::sync::oneshot;
+use weir_solver::advanced::Engine;
 
 use crate::ids::{SessionId, WorkerId};
 use crate::policy::access::Tenant;
@@ -18,7 +19,6 @@ use crate::protocol::warning::Warning;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{Contact, NodeAddress, StorageFault, TakenUp};
 use crate::session::messages::{OpenRefused, Restored, RunQuantum, RunSetUp, SessionHandle};
-use crate::solver::engine::Engine;
 use crate::stream::frame_channel::FrameSender;
 
 /// Node → SessionDirectory: start a session.

@@ -45,6 +45,8 @@ pub use crate::node::relay::Listing;
 use crate::node::relay::Relay;
 use crate::node::session_directory::SessionDirectory;
 pub use crate::node::session_store::Swarm;
+use weir_solver::advanced::Engine;
+
 use crate::node::session_store::{SessionStore, StoreHealth};
 use crate::node::solver_worker::SolverWorker;
 use crate::node::verifier::Verifier;
@@ -75,7 +77,6 @@ use crate::session::messages::{ForgetKept, OpenRefused, SessionHandle, SessionSe
 use crate::session::opening::PreparedSession;
 use crate::session::restoring::{self, Ready};
 use crate::session::session_index::SessionIndex;
-use crate::solver::engine::Engine;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
 use crate::swarm::consensus_coordinator::{ConsensusCoordinator, Surroundings};
 use crate::swarm::message::Subscription;

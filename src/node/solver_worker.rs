@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, Addr, AsyncContext, Context, Handler, Recipient};
+use weir_solver::advanced::{EngineName, Work};
 
 use crate::ids::{SessionId, WorkerId};
 use crate::node::messages::WorkerReady;
@@ -19,10 +20,7 @@ use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::messages::{QuantumDone, RunQuantum, RunSetUp, SetUpDone};
-use crate::session::solve::{FinishedSetUp, WorkerFailure};
-use crate::session::solve::{Quantum, QuantumReport, Solve};
-use crate::solver::live::EngineName;
-use crate::solver::outcome::Work;
+use crate::session::solve::{FinishedSetUp, Quantum, QuantumReport, Solve, WorkerFailure};
 
 /// After so many inline runs their sessions get a turn, which are on the same thread, to tell what came of them.
 const INLINE_RUNS_AT_ONCE: u64 = 4;

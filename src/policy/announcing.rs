@@ -3,7 +3,7 @@
 
 use std::num::NonZeroU64;
 
-use crate::solver::outcome::Work;
+use weir_solver::advanced::Work;
 
 /// How often a session announces its state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::{Correction, Remedies};
 
 use crate::policy::residuals::DRIFT_MIN;
-use crate::solver::correction::{Correction, Remedies};
 
 /// Below these parts of drift it is damped, or begun with ILU; from the larger on it is begun anew.
 const MINOR: f64 = 0.2;

@@ -3,8 +3,7 @@
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-
-use crate::solver::options::UnknownName;
+use weir_solver::UnknownName;
 
 /// A session's `cost_aggregation` (plan 2.1).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::Edit;
+use weir_solver::{Change, CostDelta};
 
 use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
-use crate::solver::live::{Change, CostDelta, Edit};
 
 /// Numbered updates that are remembered in all, the newest. Of older ones it is known that they are old.
 const NUMBERS_MAX: usize = 65_536;

@@ -9,8 +9,7 @@ mod experience;
 
 use std::time::Duration;
 
-use crate::solver::live::{EngineName, LiveEnd, LiveWork, Offer};
-use crate::solver::outcome::Work;
+use weir_solver::advanced::{EngineName, LiveEnd, LiveWork, Offer, Work};
 
 use accounts::Accounts;
 use experience::{Experience, Forecasts};
@@ -62,7 +61,7 @@ pub struct Plan {
     pub predicted: Duration,
     /// The part of it that the set-up takes.
     pub set_up: Duration,
-    /// To be handed to [`LiveEngine::work`](crate::solver::live::LiveEngine::work).
+    /// To be handed to [`LiveEngine::work`](weir_solver::advanced::LiveEngine::work).
     pub entries_max: u64,
     /// Entries until settled as the engine foresaw them, for this version of the system.
     foreseen: Work,
@@ -417,9 +416,9 @@ impl Run {
 mod tests {
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
+    use weir_solver::advanced::Preparation;
 
     use super::*;
-    use crate::solver::outcome::Preparation;
 
     /// An engine as it is foreseen and as it is, for one kind of change.
     #[derive(Clone, Copy)]

@@ -1,9 +1,7 @@
 //! Says what a client can do when a solve stopped short.
 
-use crate::solver::engine::OtherMethods;
-use crate::solver::live::LiveStop;
-use crate::solver::options::MethodName;
-use crate::solver::outcome::StopReason;
+use weir_solver::MethodName;
+use weir_solver::advanced::{LiveStop, OtherMethods, StopReason};
 
 /// A way out for people, or `None` where there is none, or the client set the limit that was reached. A
 /// method is named only where it was seen to solve the system, or where it is said that it was not tried.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
+use weir_solver::advanced::VALUE_MAX;
+use weir_solver::{Change, CostDelta};
 
 use crate::ids::{PublicKey, SystemVersion};
 use crate::policy::cost_merge::{CostAggregation, Voice};
 use crate::policy::roster::ROSTER_MAX;
-use crate::solver::live::{Change, CostDelta, VALUE_MAX};
 
 /// Most agents that have values in one session.
 pub const AGENTS_MAX: usize = 64;

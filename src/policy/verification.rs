@@ -6,11 +6,9 @@
 
 mod schedule;
 
-use serde::{Deserialize, Serialize};
-
-use crate::solver::probe::Probed;
-use crate::solver::solved;
 pub use schedule::{Allowance, INTERVAL, PACES, Schedule, is_worth_all};
+use serde::{Deserialize, Serialize};
+use weir_solver::advanced::{Probed, solved};
 
 /// Rows of one probe, at most.
 pub const PROBE_ROWS: usize = 100;

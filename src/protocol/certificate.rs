@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::{ResidualBounds, Rows};
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::keys::{Hex, Signature};
 use crate::protocol::validators::Validators;
-use crate::solver::replica::ResidualBounds;
-use crate::solver::system::{CsrMatrix, Rows};
 
 /// Longest nonce, in characters.
 pub const NONCE_MAX: usize = 128;

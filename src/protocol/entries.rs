@@ -15,12 +15,13 @@ pub use request::{
 
 use std::time::Duration;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::protocol::warning::Warning;
-use crate::solver::proof::entry::{
+use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::entries::{
     EntryAnswer, EntryEnd, Inquiry, InquiryFault, InquiryOptions, Patience, SetUp,
 };
-use crate::solver::system::LinearSystem;
+
+use crate::ids::{SessionId, SystemVersion};
+use crate::protocol::warning::Warning;
 
 /// What was asked, as it is told again in the answer.
 #[derive(Debug, Clone, PartialEq)]

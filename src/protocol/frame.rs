@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Correction, EngineName};
+use weir_solver::{Accuracy, MethodName, PreconditionerName, StatedBound};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::correcting::Cause;
@@ -17,12 +20,6 @@ use crate::protocol::problem::ProblemKind;
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::verification::VerificationResult;
 use crate::protocol::warning::Warning;
-use crate::solver::accuracy::Accuracy;
-use crate::solver::accuracy::StatedBound;
-use crate::solver::analysis::Analysis;
-use crate::solver::correction::Correction;
-use crate::solver::live::EngineName;
-use crate::solver::options::{MethodName, PreconditionerName};
 
 /// One announcement of a session.
 #[derive(Debug, Clone, PartialEq, ToSchema)]

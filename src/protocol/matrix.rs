@@ -4,10 +4,11 @@
 
 pub mod schema;
 
+use weir_solver::advanced::{MatrixArrays, SystemFault, SystemMember};
+
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
 use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
-use crate::solver::system::{MatrixArrays, SystemFault, SystemMember};
 
 const FORMATS: [&str; 4] = ["csr", "csc", "coo", "dense"];
 const MATRIX_MEMBERS: [&str; 5] = ["rows", "cols", "nnz", "data", "format"];

@@ -1,5 +1,7 @@
 //! Frames as JSON, one line each. The field names are the plan's (2.3, 3.3) where it has the frame.
 
+use weir_solver::{Accuracy, StatedBound};
+
 use crate::protocol::frame::{
     ConvergenceSignal, CorrectionMade, CostsAccepted, DurabilityChanged, End, EngineUpdate, Frame,
     FrameBody, Gap, Heartbeat, IterationUpdate, LastCheck, LiveUpdate, MethodChanged, Performance,
@@ -8,8 +10,6 @@ use crate::protocol::frame::{
 use crate::protocol::json::{JsonObject, write_f64, write_string, write_u64};
 use crate::protocol::verification::write_result;
 use crate::protocol::warning::write_warning;
-use crate::solver::accuracy::Accuracy;
-use crate::solver::accuracy::StatedBound;
 
 /// Appends the frame's line, its newline included. A solution of n entries is about 20 n bytes: stream that
 /// with [`FrameText`](crate::protocol::frame_text::FrameText) instead.

@@ -7,6 +7,9 @@ use std::num::NonZeroU64;
 use std::str::FromStr;
 use std::time::Duration;
 
+use weir_solver::advanced::{OptionFault, XPartialMax};
+use weir_solver::{SolveOptions, UnknownName};
+
 use crate::policy::announcing::UpdateEvery;
 use crate::protocol::feeds::read_feeds;
 use crate::protocol::json::{Fault, JsonReader, Kind, Malformed, write_string};
@@ -14,8 +17,6 @@ use crate::protocol::matrix::unknown_member;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_options::{FLUSH_INTERVAL_MAX, StreamOptions, TIME_BUDGET_MAX};
 use crate::protocol::warning::Warning;
-use crate::solver::change_tracker::XPartialMax;
-use crate::solver::options::{OptionFault, SolveOptions, UnknownName};
 
 /// Every option there is.
 const OPTIONS: [&str; 22] = [
@@ -240,8 +241,9 @@ fn word(reader: &mut JsonReader<'_>, expected: &str) -> Result<bool, Malformed> 
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::MethodName;
+
     use super::*;
-    use crate::solver::options::MethodName;
 
     #[test]
     fn a_query_reads_like_json_without_quotes() {

@@ -4,7 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::ids::{SessionId, SystemVersion};
-use crate::solver::picture::{Picture, PicturedEntries};
+use crate::layout::picture::{Picture, PicturedEntries};
 
 /// `GET /api/v1/sessions/{id}/picture`. Nodes are told by their number in `places`, from 0.
 #[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]

@@ -8,9 +8,10 @@ pub use kind::ProblemKind;
 
 use std::time::Duration;
 
+use weir_solver::advanced::Refusal;
+
 use crate::policy::access::Right;
 use crate::protocol::json::{Fault, Faults, JsonObject, Malformed, write_string};
-use crate::solver::outcome::Refusal;
 
 /// One problem document.
 #[derive(Debug, Clone, PartialEq)]
@@ -236,8 +237,9 @@ impl From<Refusal> for Problem {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::MethodName;
+
     use super::*;
-    use crate::solver::options::MethodName;
 
     #[test]
     fn a_refusal_names_the_member_and_the_way_out() {

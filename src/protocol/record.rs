@@ -12,6 +12,8 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::{Engine, XPartialMax};
+use weir_solver::{Change, CostDelta, CsrMatrix, SolveOptions};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
@@ -24,11 +26,6 @@ use crate::policy::roster::Roster;
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
-use crate::solver::change_tracker::XPartialMax;
-use crate::solver::engine::Engine;
-use crate::solver::live::{Change, CostDelta};
-use crate::solver::options::SolveOptions;
-use crate::solver::system::CsrMatrix;
 
 /// A session from which it can go on.
 #[derive(Debug, Clone)]
@@ -598,11 +595,10 @@ impl ChangeText {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use weir_solver::{MethodName, PreconditionerName, gallery};
 
     use super::*;
     use crate::ids::UpdateKey;
-    use crate::solver::gallery;
-    use crate::solver::options::{MethodName, PreconditionerName};
 
     fn record() -> SessionRecord {
         let (matrix, rhs) = gallery::diagonally_dominant(40, 200, 3).unwrap().into_parts();

@@ -1,8 +1,7 @@
 //! A request as a client writes it, for those of our own that are clients: the demo and the benches.
 
 use serde_json::Value;
-
-use crate::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
 
 /// The system as a JSON request in compressed rows. Costs a tree of all its numbers.
 pub fn json_request(system: &LinearSystem, method: &str, options: &Value) -> Vec<u8> {
@@ -27,9 +26,10 @@ pub fn json_request(system: &LinearSystem, method: &str, options: &Value) -> Vec
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::gallery;
+
     use super::*;
     use crate::protocol::solve::SolveRequest;
-    use crate::solver::gallery;
 
     #[test]
     fn what_is_written_is_read_as_the_same_system() {

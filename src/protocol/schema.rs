@@ -275,9 +275,10 @@ fn in_camel_case(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::advanced::EngineName;
+    use weir_solver::{MethodName, PreconditionerName, Sweep};
+
     use super::*;
-    use crate::solver::live::EngineName;
-    use crate::solver::options::{MethodName, PreconditionerName, Sweep};
 
     #[derive(ToSchema)]
     #[allow(dead_code, reason = "only its schema is looked at")]

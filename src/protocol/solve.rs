@@ -3,6 +3,9 @@
 
 pub mod schema;
 
+use weir_solver::SolveOptions;
+use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemFault};
+
 use crate::ids::SessionId;
 use crate::protocol::json::{Fault, JsonReader, Malformed};
 use crate::protocol::matrix::{MatrixPlaces, MatrixRequest, read_matrix, unknown_member};
@@ -10,8 +13,6 @@ use crate::protocol::options::{RequestOptions, located, not_acted_on};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
-use crate::solver::options::SolveOptions;
-use crate::solver::system::{LinearSystem, MatrixArrays, SystemFault};
 
 /// Members of the request that are read; `type` and those not acted on are known, too.
 const MEMBERS: [&str; 8] =

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+use weir_solver::{MethodName, PreconditionerName};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::Tenant;
@@ -10,7 +11,6 @@ use crate::protocol::certification::{Contradiction, ValidatorStatus};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::timestamp::Timestamp;
-use crate::solver::options::{MethodName, PreconditionerName};
 
 /// `GET /api/v1/status/{id}`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -5,11 +5,12 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use weir_solver::advanced::XPartialMax;
+
 use crate::policy::announcing::UpdateEvery;
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::verification;
 use crate::protocol::feeds::FeedCursor;
-use crate::solver::change_tracker::XPartialMax;
 
 /// How a session is announced to one listener. Build with `..Default::default()`.
 #[derive(Debug, Clone, PartialEq, Eq)]

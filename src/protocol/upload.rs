@@ -1,16 +1,17 @@
 //! A system that comes as files: a matrix of any kind that `solver::matrix_file` reads, a right-hand side
 //! beside it, in it or none, and options. Where the files stood in the request is `http`'s business.
 
+use weir_formats::matrix_file::{self, MatrixFileError};
+use weir_formats::matrix_market::{MarketMatrix, MatrixMarketError, ReadLimits};
+use weir_formats::numpy::NumpyError;
+use weir_solver::advanced::matrix_faults;
+
 use crate::protocol::json::JsonReader;
 use crate::protocol::matrix::MatrixPlaces;
 use crate::protocol::options::{RequestOptions, located};
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::protocol::solve::{SolveRequest, invalid_system};
 use crate::protocol::warning::Warning;
-use crate::solver::assembly::matrix_faults;
-use crate::solver::matrix_file::{self, MatrixFileError};
-use crate::solver::matrix_market::{MarketMatrix, MatrixMarketError, ReadLimits};
-use crate::solver::numpy::NumpyError;
 
 impl SolveRequest {
     /// Reads a matrix file and, where there is one, the file of the right-hand side. Without one `b` is what the matrix file holds, else all ones, and a warning says

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::task::JoinError;
+use weir_solver::advanced::MemoryFault;
 
 use crate::ids::{NodeId, SessionId};
 use crate::runtime::clock::Clock;
@@ -16,7 +17,6 @@ use crate::runtime::mistake::Mistake;
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Recorder;
 use crate::runtime::stopwatch::{Stopwatch, WorkCost};
-use crate::solver::memory_fault::MemoryFault;
 
 /// What befalls the insides of a node in a simulated world. Each strikes once.
 pub trait Mishaps: fmt::Debug + Send + Sync {

@@ -6,13 +6,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::MethodName;
+use weir_solver::advanced::{Correction, EngineName};
 
 use crate::ids::{SessionId, SubscriptionId, SystemVersion, WorkerId};
 use crate::policy::correcting::DriftKind;
 use crate::protocol::frame::EndReason;
-use crate::solver::correction::Correction;
-use crate::solver::live::EngineName;
-use crate::solver::options::MethodName;
 
 /// Something that an actor did or saw.
 #[derive(Debug, Clone, PartialEq)]

@@ -4,7 +4,6 @@
 pub mod cancellable;
 pub mod clock;
 pub mod config;
-pub mod edge_table;
 pub mod entropy;
 pub mod environment;
 pub mod event;

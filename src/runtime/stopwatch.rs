@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use weir_solver::advanced::Work;
+
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::solver::outcome::Work;
 
 /// How the time that work takes is found.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -5,11 +5,9 @@ use std::io::{BufRead, BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 
 use flate2::bufread::MultiGzDecoder;
-
-use crate::solver::assembly::assemble;
-use crate::solver::matrix_file::{MatrixFileError, read_matrix, read_rhs};
-use crate::solver::matrix_market::{MarketMatrix, ReadLimits};
-use crate::solver::system::{LinearSystem, SystemFault};
+use weir_formats::matrix_file::{MatrixFileError, read_matrix, read_rhs};
+use weir_formats::matrix_market::{MarketMatrix, ReadLimits};
+use weir_solver::advanced::{LinearSystem, SystemFault, assemble};
 
 /// The first bytes of a gzip file.
 pub const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];

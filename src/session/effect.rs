@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use weir_solver::advanced::{Outcome, SetUpJob};
 
 use crate::ids::{SubscriptionId, SystemVersion};
 use crate::policy::correcting::Drift;
@@ -21,8 +22,6 @@ use crate::session::question::{Answer, Question};
 use crate::session::solve::{
     FinishedSetUp, Quantum, QuantumReport, Solve, SourcedDelta, WorkerFailure,
 };
-use crate::solver::live::SetUpJob;
-use crate::solver::outcome::Outcome;
 
 /// What a session is told.
 pub enum Input {

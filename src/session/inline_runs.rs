@@ -51,6 +51,9 @@ pub(crate) mod tests {
 
     use actix::{Actor, Context, Handler};
     use tokio::sync::mpsc;
+    use weir_solver::advanced::analysis::Analysis;
+    use weir_solver::advanced::{Engine, XPartialMax};
+    use weir_solver::{SolveOptions, gallery};
 
     use super::*;
     use crate::ids::SessionId;
@@ -58,13 +61,7 @@ pub(crate) mod tests {
     use crate::policy::scheduling::Lane;
     use crate::runtime::moment::Moment;
     use crate::session::messages::{QuantumDone, RunSetUp};
-    use crate::session::solve::Solve;
-    use crate::session::solve::{Quantum, QuantumInput};
-    use crate::solver::analysis::Analysis;
-    use crate::solver::change_tracker::XPartialMax;
-    use crate::solver::engine::Engine;
-    use crate::solver::gallery;
-    use crate::solver::options::SolveOptions;
+    use crate::session::solve::{Quantum, QuantumInput, Solve};
 
     /// Tells who it is and of which session a run is that it gets.
     struct Taker(&'static str, mpsc::UnboundedSender<(&'static str, u128)>);

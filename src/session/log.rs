@@ -15,6 +15,7 @@ use std::mem;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use weir_solver::SolveOptions;
 
 use crate::ids::FrameSequence;
 use crate::policy::durability::{self, AtWork, Durability, Persistence};
@@ -28,7 +29,6 @@ use crate::runtime::storage::StorageFault;
 use crate::session::effect::{CostsAnswer, Effect};
 use crate::session::messages::{CostVerdicts, CostsUnavailable, Kept};
 use crate::session::solve::{CostVerdict, Recording, SourcedDelta};
-use crate::solver::options::SolveOptions;
 
 /// Edits that may wait for one session: a million costs at a time, about 50 MB.
 pub const WAITING_EDITS_MAX: usize = 1 << 20;

@@ -8,6 +8,8 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
+use weir_solver::advanced::{Engine, Replica, SetUpJob};
+use weir_solver::{Accuracy, CostDelta};
 
 use crate::ids::{FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
 use crate::policy::access::{Right, Tenant};
@@ -31,13 +33,9 @@ use crate::runtime::feed_log::FeedId;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{NodeAddress, StorageFault};
 use crate::session::question::{EntriesQuestion, EntriesState, MatrixState, ProbedState, Sample};
-use crate::session::solve::{CostVerdict, FinishedSetUp, Quantum, SourcedDelta, WorkerFailure};
-use crate::session::solve::{QuantumReport, Solve};
-use crate::solver::accuracy::Accuracy;
-use crate::solver::engine::Engine;
-use crate::solver::live::CostDelta;
-use crate::solver::live::SetUpJob;
-use crate::solver::replica::Replica;
+use crate::session::solve::{
+    CostVerdict, FinishedSetUp, Quantum, QuantumReport, Solve, SourcedDelta, WorkerFailure,
+};
 use crate::stream::frame_channel::FrameSender;
 
 // ---- opening and finding sessions -------------------------------------------------------------

@@ -1,16 +1,14 @@
 //! A session is opened from a system and options here: for requests, after restarts, in simulated worlds and from the
 //! command line.
 
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, LiveEngine, LiveRefusal, Refusal};
+use weir_solver::{MethodName, SolveOptions};
+
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::Asked;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
-use crate::solver::analysis::Analysis;
-use crate::solver::engine::Engine;
-use crate::solver::live::{LiveEngine, LiveRefusal};
-use crate::solver::options::{MethodName, SolveOptions};
-use crate::solver::outcome::Refusal;
-use crate::solver::system::LinearSystem;
 
 /// A session that only needs to be opened.
 #[derive(Debug)]

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::entries::EntryAnswer;
 
 use crate::ids::SystemVersion;
+use crate::layout::picture::Picture;
 use crate::policy::verification::{Claim, Verdict};
 use crate::protocol::entries::EntriesOptions;
-use crate::solver::picture::Picture;
-use crate::solver::proof::entry::EntryAnswer;
-use crate::solver::system::CsrMatrix;
 
 /// What may be asked of a state.
 #[derive(Debug, Clone, PartialEq)]

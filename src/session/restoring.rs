@@ -5,6 +5,8 @@
 //! range of numbers for frames and versions (`policy::durability`). So a number that was ever announced never names
 //! anything else, even if what it named was not kept.
 
+use weir_solver::advanced::{LinearSystem, LiveSystem};
+
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::durability;
 use crate::policy::idempotence::Counted;
@@ -17,8 +19,6 @@ use crate::protocol::warning::Warning;
 use crate::runtime::storage::KeptSession;
 use crate::session::messages::Restored;
 use crate::session::opening::PreparedSession;
-use crate::solver::live::LiveSystem;
-use crate::solver::system::LinearSystem;
 
 /// A session that can go on.
 pub struct Ready {

@@ -16,6 +16,10 @@ mod report;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use weir_solver::advanced::{
+    ChangeTracker, Engine, LiveStop, OtherMethods, Outcome, SetUpJob, Step, Work, XPartialMax,
+};
+
 use crate::ids::SystemVersion;
 use crate::policy::announcing::{SinceAnnounced, UpdateEvery};
 use crate::policy::cost_merge::CostAggregation;
@@ -26,10 +30,6 @@ use crate::protocol::record::UpdateRecord;
 use crate::runtime::moment::Moment;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::solve::live::{Accepted, LiveSolve, Next, Worked};
-use crate::solver::change_tracker::{ChangeTracker, XPartialMax};
-use crate::solver::engine::{Engine, OtherMethods};
-use crate::solver::live::{LiveStop, SetUpJob};
-use crate::solver::outcome::{Outcome, Step, Work};
 
 use background::copy_work;
 use keeper::{Keeper, Solver};
@@ -484,6 +484,10 @@ impl Solve {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::advanced::LinearSystem;
+    use weir_solver::advanced::analysis::Analysis;
+    use weir_solver::{Change, CostDelta, MethodName, SolveOptions, gallery};
+
     use super::*;
     use crate::ids::{UpdateKey, UpdateSource};
     use crate::policy::idempotence::IDS_MIN;
@@ -492,11 +496,6 @@ mod tests {
     use crate::runtime::clock::Clock;
     use crate::runtime::stopwatch::WorkCost;
     use crate::runtime::timeline::Timeline;
-    use crate::solver::analysis::Analysis;
-    use crate::solver::gallery;
-    use crate::solver::live::{Change, CostDelta};
-    use crate::solver::options::{MethodName, SolveOptions};
-    use crate::solver::system::LinearSystem;
 
     /// A quantum of a millisecond, at a nanosecond an entry, while nobody else waits.
     fn quantum(clock: &Clock, solve: &mut Solve, input: QuantumInput, lane: Lane) -> QuantumReport {
@@ -513,7 +512,7 @@ mod tests {
         let (matrix, _) = gallery::poisson_2d(side, 1).unwrap().into_parts();
         let n = matrix.rows();
         let mut rhs = vec![0.0; n];
-        crate::solver::system::Rows::of(&matrix).product(&vec![1.0; n], &mut rhs);
+        weir_solver::advanced::Rows::of(&matrix).product(&vec![1.0; n], &mut rhs);
         let system = LinearSystem::new(matrix, rhs).unwrap();
         let analysis = Analysis::of(&system);
         let options = SolveOptions { method: MethodName::Jacobi, ..SolveOptions::default() };

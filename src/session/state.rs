@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::oneshot;
+use weir_solver::advanced::Outcome;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::Tenant;
@@ -47,7 +48,7 @@ use crate::session::solve::{
     Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedDelta, Stage, WorkerFailure,
 };
 use crate::session::state::feeds::PendingFeed;
-use crate::solver::outcome::Outcome;
+
 use certifying::Certifying;
 use checks::Checks;
 use corrections::Corrections;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
+use weir_solver::{Change, CostDelta};
 
 use crate::ids::{PublicKey, SessionId, SystemVersion};
 use crate::policy::durability::{Persistence, life_of};
@@ -19,7 +20,6 @@ use crate::simulation::findings::{Fault, SharedFindings};
 use crate::simulation::judge::KnownSystem;
 use crate::simulation::machines::Machines;
 use crate::simulation::trace::Trace;
-use crate::solver::live::{Change, CostDelta};
 
 /// The first so many entries of `b` are reported.
 const ROWS: usize = 3;

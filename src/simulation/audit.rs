@@ -8,7 +8,8 @@ mod account;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use self::account::Account;
+use weir_solver::advanced::LinearSystem;
+
 use crate::ids::{NodeId, SessionId, SystemVersion};
 use crate::policy::durability::life_of;
 use crate::policy::invariants::Invariant::{
@@ -22,7 +23,8 @@ use crate::runtime::recorder::Record;
 use crate::simulation::findings::{Fault, Findings};
 use crate::simulation::judge::{KnownSystem, digest_of};
 use crate::simulation::trace::{Line, Story};
-use crate::solver::system::LinearSystem;
+
+use self::account::Account;
 
 /// Clones are the same one. The lock is never contended: a world has one thread.
 #[derive(Debug, Clone)]

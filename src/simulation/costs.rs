@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
+use weir_solver::{Change, CostDelta};
 
 use crate::ids::{SessionId, UpdateKey, UpdateSource};
 use crate::policy::durability::{Persistence, life_of};
@@ -19,15 +20,13 @@ use crate::session::messages::{CostVerdicts, CostsUnavailable};
 use crate::session::solve::{CostVerdict, SourcedDelta};
 use crate::simulation::certificates::CertificateAsker;
 use crate::simulation::chronicle::Party;
-use crate::simulation::findings::Fault;
-use crate::simulation::findings::SharedFindings;
+use crate::simulation::findings::{Fault, SharedFindings};
 use crate::simulation::judge::KnownSystem;
 use crate::simulation::machine::Process;
 use crate::simulation::machines::Machines;
 use crate::simulation::session_plan::{CostsPlan, SessionPlan};
 use crate::simulation::trace::Trace;
 use crate::simulation::unnamed::UnnamedUpdates;
-use crate::solver::live::{Change, CostDelta};
 
 /// The sending half of a client.
 pub struct CostSender {

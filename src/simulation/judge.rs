@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use weir_solver::advanced::LinearSystem;
+use weir_solver::{BoundKind, Change, CostDelta, StatedBound};
+
 use crate::policy::invariants::Invariant;
 use crate::protocol::certificate::Digest;
 use crate::protocol::frame::{EndReason, Frame, FrameBody};
 use crate::protocol::keys::Hex;
 use crate::session::messages::SolutionState;
 use crate::simulation::findings::Fault;
-use crate::solver::accuracy::{BoundKind, StatedBound};
-use crate::solver::live::{Change, CostDelta};
-use crate::solver::system::LinearSystem;
 
 /// Larger systems are judged by their residual alone: a solve takes n³ / 3.
 const SOLVED_MAX: usize = 150;
@@ -264,13 +264,12 @@ fn proven_bound(state: &SolutionState) -> Option<StatedBound> {
 mod tests {
     use std::sync::Arc;
 
+    use weir_solver::{Accuracy, StatedBound, gallery};
+
     use super::*;
     use crate::ids::{FrameSequence, SessionId, SystemVersion};
     use crate::protocol::frame::CostsAccepted;
     use crate::protocol::timestamp::Timestamp;
-    use crate::solver::accuracy::Accuracy;
-    use crate::solver::accuracy::StatedBound;
-    use crate::solver::gallery;
 
     fn state(x: Vec<f64>, residual_norm: f64, absolute: f64) -> SolutionState {
         SolutionState {

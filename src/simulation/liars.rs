@@ -12,8 +12,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::LocalBoxFuture;
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::{LinearSystem, Replica};
 
-use self::stream::LyingStream;
 use crate::ids::{NodeId, PublicKey, SessionId, SystemVersion};
 use crate::policy::durability::{first_number, life_of};
 use crate::protocol::certificate::{Signed, Stance, Statement, Vote, matrix_digest, vector_digest};
@@ -25,10 +26,10 @@ use crate::simulation::audit::Audit;
 use crate::simulation::faults::{FaultKind, NodeFault};
 use crate::simulation::store::node_at;
 use crate::simulation::trace::Trace;
-use crate::solver::replica::Replica;
-use crate::solver::system::{CsrMatrix, LinearSystem};
 use crate::swarm::duty::{Duty, Proposal, Testimony};
 use crate::swarm::message::{Answer, CallId, Message, Request, Task};
+
+use self::stream::LyingStream;
 
 /// By how much one entry of a false `x` is off.
 const SOLUTION_ERROR: f64 = 1e-4;

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use weir_solver::advanced::MemoryFault;
+
 use crate::ids::SessionId;
 use crate::runtime::environment::Mishaps;
 use crate::runtime::mistake::Mistake;
 use crate::runtime::moment::Moment;
 use crate::simulation::session_plan::FaultPlan;
 use crate::simulation::trace::Trace;
-use crate::solver::memory_fault::MemoryFault;
 
 /// How many times as long work takes on a slow node.
 const SLOWNESS: u32 = 20;

@@ -1,6 +1,7 @@
 //! Why a scenario is refused.
 
-use crate::solver::options::{OptionFault, UnknownName};
+use weir_solver::UnknownName;
+use weir_solver::advanced::OptionFault;
 
 /// What is wrong with a scenario file.
 #[derive(Debug, thiserror::Error)]

@@ -7,6 +7,8 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::{FaultPlace, MemoryFault, XPartialMax};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions};
 
 use crate::policy::announcing::UpdateEvery;
 use crate::protocol::stream_options::StreamOptions;
@@ -15,9 +17,6 @@ use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::omission::{beside_default, is_default};
 use crate::simulation::scenario_error::ScenarioError;
 use crate::simulation::system_plan::SystemPlan;
-use crate::solver::change_tracker::XPartialMax;
-use crate::solver::memory_fault::{FaultPlace, MemoryFault};
-use crate::solver::options::{MethodName, PreconditionerName, SolveOptions};
 
 /// A session and the client that opens it and listens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery::{self, GalleryError};
 
 use crate::runtime::system_files::{FileError, read_system};
-use crate::solver::gallery::{self, GalleryError};
-use crate::solver::system::LinearSystem;
 
 /// A system from the gallery, or from a file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]

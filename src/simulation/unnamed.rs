@@ -2,12 +2,13 @@
 //!
 //! Each adds 1 to a row of `b`, row after row. When all other updates count, `A x − b` shows how often each did.
 
+use weir_solver::{Change, CostDelta};
+
 use crate::policy::durability::{Persistence, life_of};
 use crate::policy::invariants::Invariant;
 use crate::session::messages::{CostVerdicts, CostsUnavailable};
 use crate::session::solve::CostVerdict;
 use crate::simulation::findings::Fault;
-use crate::solver::live::{Change, CostDelta};
 
 /// The unnamed updates that a client has sent to one session.
 #[derive(Debug)]

@@ -9,6 +9,9 @@ use std::time::Duration;
 use futures_util::future::{Either, join, select};
 use rand::RngExt;
 use tokio::task::{JoinError, JoinSet};
+use weir_solver::SolveOptions;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
 
 use crate::ids::NodeId;
 use crate::node::Node;
@@ -29,8 +32,7 @@ use crate::session::opening::{PreparedSession, Refused};
 use crate::simulation::chronicle::Told;
 use crate::simulation::client::Client;
 use crate::simulation::faults::FaultKind;
-use crate::simulation::findings::SharedFindings;
-use crate::simulation::findings::{Fault, Findings, Violation};
+use crate::simulation::findings::{Fault, Findings, SharedFindings, Violation};
 use crate::simulation::leftovers::let_go;
 use crate::simulation::machine::{Machine, Parts, Strikes};
 use crate::simulation::machines::Machines;
@@ -43,9 +45,6 @@ use crate::simulation::store::Store;
 use crate::simulation::system_plan::SystemError;
 use crate::simulation::trace::{Line, Story, Trace};
 use crate::simulation::validators::WorldValidators;
-use crate::solver::analysis::Analysis;
-use crate::solver::options::SolveOptions;
-use crate::solver::system::LinearSystem;
 
 /// 2025-01-01T00:00:00Z: where every world's wall clock starts.
 const EPOCH: Timestamp = Timestamp { unix_microseconds: 1_735_689_600_000_000 };

@@ -1,5 +1,21 @@
-//! The solver as a package of its own: it names nothing else of weir, is built beside the rest, and is optimised as
-//! one piece.
+//! An incremental sparse linear solver.
 
-#[path = "mod.rs"]
-pub mod solver;
+pub mod advanced;
+pub mod gallery;
+
+pub mod analysis;
+pub mod bounds;
+mod cold;
+pub mod direct;
+pub mod entries;
+pub mod live;
+mod method;
+pub mod preconditioner;
+pub mod sparse;
+mod types;
+
+pub use sparse::system::CsrMatrix;
+pub use types::accuracy::{Accuracy, BoundKind, StatedBound};
+pub use types::options::{MethodName, PreconditionerName, SolveOptions, Sweep, UnknownName};
+pub use types::undetermined::{Freedom, Undetermined};
+pub use types::update::{Change, CostDelta};

@@ -327,10 +327,11 @@ fn is_lasting(body: &FrameBody) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::{MethodName, PreconditionerName};
+
     use super::*;
     use crate::protocol::frame::{End, EndReason, Prepared};
     use crate::protocol::timestamp::Timestamp;
-    use crate::solver::options::{MethodName, PreconditionerName};
 
     fn fact(sequence: u64, body: FrameBody) -> Arc<Frame> {
         Arc::new(Frame {

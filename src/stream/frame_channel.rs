@@ -10,13 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit};
+use weir_solver::advanced::XPartialMax;
 
 use crate::ids::NodeId;
 use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::{EndReason, Frame};
-use crate::solver::change_tracker::XPartialMax;
-use crate::stream::outbound_queue::FrameBatch;
-use crate::stream::outbound_queue::OutboundQueue;
+use crate::stream::outbound_queue::{FrameBatch, OutboundQueue};
 use crate::stream::position::Position;
 use crate::stream::wake_batch::wake_soon;
 

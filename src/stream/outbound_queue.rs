@@ -7,11 +7,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use weir_solver::advanced::XPartialMax;
+
 use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::{
     ConvergenceSignal, CostsAccepted, EndReason, Frame, FrameBody, IterationUpdate, XPartial,
 };
-use crate::solver::change_tracker::XPartialMax;
 use crate::stream::owed_entries::OwedEntries;
 
 /// Frames that can be conflated held before conflation starts.

@@ -4,8 +4,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use weir_solver::advanced::XPartialMax;
+
 use crate::protocol::frame::XPartial;
-use crate::solver::change_tracker::XPartialMax;
 
 /// Entries that may wait for one listener, about 6 MB; beyond it the smallest changes are given up.
 const WAITING_MAX: usize = 1 << 16;

@@ -18,6 +18,8 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Recipient, SpawnHandle, WrapFuture,
 };
 use tokio::sync::oneshot;
+use weir_solver::CostDelta;
+use weir_solver::advanced::Replica;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::certificate::{
@@ -34,8 +36,6 @@ use crate::session::messages::{
     AskCertificate, CostsUnavailable, FromCoordinator, QuestionUnavailable, ToCoordinator,
 };
 use crate::session::timer::run_later;
-use crate::solver::live::CostDelta;
-use crate::solver::replica::Replica;
 use crate::swarm::ballot::Ballot;
 use crate::swarm::duty::{Proposal, Updates};
 use crate::swarm::evidence::Evidence;

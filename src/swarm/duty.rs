@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::CostDelta;
+use weir_solver::advanced::Replica;
 
 use crate::ids::SystemVersion;
 use crate::protocol::certificate::{Signed, Statement, Vote};
-use crate::solver::live::CostDelta;
-use crate::solver::replica::Replica;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Duty {
@@ -79,9 +79,10 @@ mod packed {
 /// A copy as compressed rows and `b`. What is read is checked as any system is.
 mod arrays {
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+    use weir_solver::CsrMatrix;
+    use weir_solver::advanced::{LinearSystem, Rows};
 
     use super::Replica;
-    use crate::solver::system::{CsrMatrix, LinearSystem, Rows};
 
     pub fn serialize<S: Serializer>(replica: &Replica, out: S) -> Result<S::Ok, S::Error> {
         let mut merged = replica.clone();

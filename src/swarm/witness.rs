@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message};
 use tokio::sync::oneshot;
+use weir_solver::CostDelta;
+use weir_solver::advanced::Replica;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::durability::life_of;
@@ -20,8 +22,6 @@ use crate::runtime::event::Event;
 use crate::runtime::keys::Signer;
 use crate::runtime::mistake::Mistake;
 use crate::runtime::moment::Moment;
-use crate::solver::live::CostDelta;
-use crate::solver::replica::Replica;
 use crate::swarm::duty::{Declined, Duty, Proposal, Testimony, Updates};
 use crate::swarm::evidence::Evidence;
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 use actix::{Message, WeakRecipient};
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use weir_solver::advanced::Replica;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::certification::DEADLINE;
 use crate::runtime::clock::Clock;
-use crate::solver::replica::Replica;
 use crate::swarm::ballot::Heard;
 use crate::swarm::duty::{Declined, Duty, Proposal, Testimony, Updates};
 

@@ -22,12 +22,11 @@ use weir::protocol::solve::SolveRequest;
 use weir::protocol::verification::{LooksAt, ROWS_MAX, VerifyRequest};
 use weir::runtime::clock::Clock;
 use weir::session::opening::PreparedSession;
-use weir::solver::assembly::assemble;
-use weir::solver::live::{Change, CostDelta, Edit};
-use weir::solver::matrix_market::{ReadLimits, read_matrix, read_rhs, write_matrix, write_vector};
-use weir::solver::system::{CsrMatrix, Rows};
 use weir::swarm::message::Message;
 use weir::swarm::pieces::PieceReader;
+use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs, write_matrix, write_vector};
+use weir_solver::advanced::{Edit, Rows, assemble};
+use weir_solver::{Change, CostDelta, CsrMatrix};
 
 /// Keeps a run within memory, and reaches the limits themselves.
 const LIMITS: ReadLimits = ReadLimits { order_max: 1 << 20, entries_max: 1 << 20 };

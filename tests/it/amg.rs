@@ -1,13 +1,12 @@
 //! Algebraic multigrid: the cycle is a symmetric linear operator, iterations hardly grow with n, answers
 //! agree with an independent solution, and what it is not for is refused by type.
 
-use crate::support::{Solved, dense_solution, residual_norm, solve, system_of};
 use proptest::prelude::*;
-use weir::solver::amg::{AmgRefusal, Hierarchy, Symmetry};
-use weir::solver::gallery;
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::Outcome;
-use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
+use weir_solver::preconditioner::amg::{AmgRefusal, Hierarchy, Symmetry};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions, gallery};
+
+use crate::support::{Solved, dense_solution, residual_norm, solve, system_of};
 
 const UNLIMITED: u64 = 1 << 34;
 

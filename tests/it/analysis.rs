@@ -1,12 +1,11 @@
 //! What the analysis says, against the definitions written out on dense matrices, and on real grids.
 
 use proptest::prelude::*;
-use weir::solver::analysis::{
+use weir_solver::advanced::analysis::{
     Analysis, Definiteness, DominanceKind, SYMMETRY_ROUNDING, StructuralRank, Verdict,
 };
-use weir::solver::options::{MethodName, SolveOptions};
-use weir::solver::outcome::Outcome;
-use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
+use weir_solver::{MethodName, SolveOptions};
 
 use crate::support::{grid, solve, system_of};
 
@@ -321,7 +320,7 @@ proptest! {
         prop_assert_eq!(found.signs.positive_off_diagonals, turned.signs.positive_off_diagonals);
         prop_assert_eq!(found.signs.first_positive, stored.iter()
             .find(|(row, col, value)| row != col && *value > 0.0)
-            .map(|&(row, col, value)| weir::solver::analysis::Entry { row: row as usize, col: col as usize, value }));
+            .map(|&(row, col, value)| weir_solver::advanced::analysis::Entry { row: row as usize, col: col as usize, value }));
     }
 }
 

@@ -4,7 +4,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use weir::solver::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
 
 fn weir(directory: &TempDir, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_weir"))

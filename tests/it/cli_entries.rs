@@ -5,9 +5,9 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use weir::solver::gallery;
-use weir::solver::matrix_market::{write_matrix, write_vector};
-use weir::solver::system::LinearSystem;
+use weir_formats::matrix_market::{write_matrix, write_vector};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
 
 use crate::support::{dense_solution, solve};
 
@@ -77,8 +77,8 @@ fn grids_are_solved_and_people_are_told() {
 fn entries_of_a_grid_agree_with_a_solve() {
     let system = {
         let file = std::fs::File::open(grid("case9241pegase")).unwrap();
-        let limits = weir::solver::matrix_market::ReadLimits::default();
-        let read = weir::solver::matrix_market::read_matrix(std::io::BufReader::new(file), limits)
+        let limits = weir_formats::matrix_market::ReadLimits::default();
+        let read = weir_formats::matrix_market::read_matrix(std::io::BufReader::new(file), limits)
             .unwrap();
         LinearSystem::assemble(read.rows, read.cols, read.arrays, vec![1.0; read.rows]).unwrap()
     };
@@ -86,10 +86,8 @@ fn entries_of_a_grid_agree_with_a_solve() {
     let path = written(&directory, &system);
     let output = weir(&[&path, "--entries", "5,9239", "--absolute-accuracy", "1e-4", "--json"]);
     let answer = document(&output);
-    let options = weir::solver::options::SolveOptions {
-        tolerance: 1e-12,
-        ..weir::solver::options::SolveOptions::default()
-    };
+    let options =
+        weir_solver::SolveOptions { tolerance: 1e-12, ..weir_solver::SolveOptions::default() };
     let x = solve(system, None, options).unwrap().x;
     for (entry, index) in answer["entries"].as_array().unwrap().iter().zip([5, 9_239]) {
         let bound = entry["error_bound"]["absolute"].as_f64().unwrap();

@@ -6,9 +6,9 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use weir::solver::gallery;
-use weir::solver::matrix_market::{read_rhs, write_matrix, write_vector};
-use weir::solver::system::LinearSystem;
+use weir_formats::matrix_market::{read_rhs, write_matrix, write_vector};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
 
 use crate::support::residual_norm;
 
@@ -177,7 +177,7 @@ fn an_interrupted_solve_keeps_what_it_has() {
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((output.status.code(), &report["ended"]), (Some(1), &"interrupted".into()));
     // How far it came is the machine's affair; what it wrote is what it tells of.
-    let x = weir::solver::numpy::read_rhs(&fs::read(solution).unwrap(), 90_000).unwrap();
+    let x = weir_formats::numpy::read_rhs(&fs::read(solution).unwrap(), 90_000).unwrap();
     let relative = residual_norm(&system, &x) / residual_norm(&system, &vec![0.0; x.len()]);
     let told = report["relative_residual"].as_f64().unwrap();
     assert!((relative - told).abs() < 1e-9, "{told} is told, {relative} is written");

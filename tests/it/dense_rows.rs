@@ -1,9 +1,8 @@
 //! Sparse systems with a few dense rows or columns: solved quickly and in little memory, whoever is dense.
 
 use proptest::prelude::*;
-use weir::solver::options::{MethodName, SolveOptions};
-use weir::solver::outcome::Outcome;
-use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
+use weir_solver::{MethodName, SolveOptions};
 
 use crate::support::{Solved, solve};
 

@@ -1,15 +1,12 @@
 //! Solves that go astray, and those that do not: what is seen of the residual that is kept, and that every
 //! correction leads to the solution.
 
-use weir::solver::analysis::Analysis;
-use weir::solver::correction::{Corrected, Correction};
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::live::{Change, CostDelta, LiveEnd, LiveEngine};
-use weir::solver::memory_fault::{FaultPlace, MemoryFault};
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Outcome, Step, StopReason};
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{
+    Corrected, Correction, Engine, FaultPlace, LinearSystem, LiveEnd, LiveEngine, MemoryFault,
+    Outcome, Step, StopReason,
+};
+use weir_solver::{Change, CostDelta, MethodName, PreconditionerName, SolveOptions, gallery};
 
 use crate::support::{grid, residual_norm};
 

@@ -8,9 +8,9 @@ use std::process::{Command, Output, Stdio};
 
 use proptest::prelude::*;
 use tempfile::TempDir;
-use weir::solver::assembly::assemble;
-use weir::solver::matrix_market::{MarketMatrix, ReadLimits, read_matrix, read_rhs, write_matrix};
-use weir::solver::system::{CsrMatrix, MatrixArrays};
+use weir_formats::matrix_market::{MarketMatrix, ReadLimits, read_matrix, read_rhs, write_matrix};
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::{MatrixArrays, assemble};
 
 /// A file of `cases/`.
 pub fn case(name: &str) -> PathBuf {

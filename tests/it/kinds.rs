@@ -6,12 +6,9 @@ mod bounds;
 mod live;
 mod mixed;
 
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Outcome, Step, StopReason};
-use weir::solver::system::{LinearSystem, MatrixArrays};
-use weir::solver::undetermined::{Freedom, Undetermined};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, Outcome, Step, StopReason};
+use weir_solver::{Freedom, MethodName, PreconditionerName, SolveOptions, Undetermined};
 
 use crate::proof::exact;
 use crate::support::{Dense, Draws, system_of};

@@ -6,9 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// From the ground up. Those of one storey do not name each other.
-const STOREYS: [&[&str]; 11] = [
+const STOREYS: [&[&str]; 12] = [
     &["ids"],
     &["solver"],
+    &["formats", "layout"],
     &["policy"],
     &["protocol"],
     &["runtime"],

@@ -6,12 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use weir::solver::gallery;
-use weir::solver::live::{
-    Change, CostDelta, DeltaMember, EditFault, Ground, LiveFault, LiveSystem, RelaxationEnd,
-    RelaxationProof, RelaxationRefusal,
-};
-use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir_solver::advanced::{DeltaMember, EditFault, LinearSystem, LiveSystem, MatrixArrays};
+use weir_solver::live::{Ground, LiveFault, RelaxationEnd, RelaxationProof, RelaxationRefusal};
+use weir_solver::{Change, CostDelta, gallery};
 
 const NO_LIMIT: u64 = u64::MAX;
 

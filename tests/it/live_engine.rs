@@ -11,17 +11,16 @@ mod storm;
 use std::time::Duration;
 
 use weir::policy::planning::Governor;
-use weir::solver::accuracy::{BoundKind, StatedBound};
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::live::{
-    Change, CostDelta, EditFault, EngineName, LiveEnd, LiveEngine, LiveStop, SolvedAnew,
+use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{
+    EditFault, Engine, EngineName, LinearSystem, LiveEnd, LiveEngine, LiveStop, Refusal,
+    SolvedAnew, Step,
 };
-use weir::solver::matrix_market::{ReadLimits, read_matrix, read_rhs};
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Refusal, Step};
-use weir::solver::system::LinearSystem;
+use weir_solver::{
+    BoundKind, Change, CostDelta, MethodName, PreconditionerName, SolveOptions, StatedBound,
+    gallery,
+};
 
 use crate::support::{Dense, Draws, dense_solution, system_of};
 

@@ -10,15 +10,10 @@ use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::config::NodeConfig;
 use weir::session::messages::CostsUnavailable;
 use weir::session::solve::{CostVerdict, SourcedDelta};
-use weir::solver::accuracy::BoundKind;
-use weir::solver::analysis::Analysis;
-use weir::solver::change_tracker::XPartialMax;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::live::{Change, CostDelta, EditFault};
-use weir::solver::options::{MethodName, SolveOptions};
-use weir::solver::system::LinearSystem;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{EditFault, Engine, LinearSystem, XPartialMax};
+use weir_solver::{BoundKind, Change, CostDelta, MethodName, SolveOptions, gallery};
 
 use crate::support::{dense_of, dense_solution};
 

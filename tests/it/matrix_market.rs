@@ -1,11 +1,11 @@
 //! Matrix Market in and out: every form, every kind of mistake with its line, and bit-for-bit round trips.
 
 use proptest::prelude::*;
-use weir::solver::assembly::assemble;
-use weir::solver::matrix_market::{
+use weir_formats::matrix_market::{
     MatrixMarketError, ReadLimits, read_matrix, read_rhs, write_matrix, write_vector,
 };
-use weir::solver::system::{CsrMatrix, MatrixArrays};
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::{MatrixArrays, assemble};
 
 fn read(text: &str) -> Result<CsrMatrix, MatrixMarketError> {
     let read = read_matrix(text.as_bytes(), ReadLimits::default())?;

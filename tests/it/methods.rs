@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use MethodName::{Bicgstab, Cg, Direct, GaussSeidel, Gmres, Hybrid, Jacobi};
+use proptest::prelude::*;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{
+    Engine, LinearSystem, MatrixArrays, Outcome, Refusal, Step, StopReason,
+};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions, Sweep, gallery};
+
 use crate::proof::exact;
 use crate::support::{Dense, dense_solution, residual_norm, solve, system_of};
-use proptest::prelude::*;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions, Sweep};
-use weir::solver::outcome::{Outcome, Refusal, Step, StopReason};
-use weir::solver::system::{LinearSystem, MatrixArrays};
-
-use MethodName::{Bicgstab, Cg, Direct, GaussSeidel, Gmres, Hybrid, Jacobi};
 
 fn with(method: MethodName) -> SolveOptions {
     SolveOptions { method, ..Default::default() }

@@ -4,16 +4,13 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use crate::support::{Dense, Solved, dense_solution, residual_norm, solve, system_of};
-use proptest::prelude::*;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use weir::solver::outcome::{Outcome, Refusal, Step, StopReason};
-use weir::solver::system::LinearSystem;
-
 use MethodName::{Bicgstab, Cg, Gmres, Hybrid};
+use proptest::prelude::*;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, Outcome, Refusal, Step, StopReason};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions, gallery};
+
+use crate::support::{Dense, Solved, dense_solution, residual_norm, solve, system_of};
 
 fn multigrid(method: MethodName) -> SolveOptions {
     SolveOptions { method, preconditioner: Some(PreconditionerName::Amg), ..Default::default() }
@@ -223,7 +220,7 @@ fn hybrid_builds_no_multigrid_where_coarsening_fills_in() {
             }
         }
     }
-    let arrays = weir::solver::system::MatrixArrays::Coordinates {
+    let arrays = weir_solver::advanced::MatrixArrays::Coordinates {
         row_indices: rows,
         col_indices: cols,
         values,

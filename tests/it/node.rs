@@ -11,13 +11,10 @@ use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::clock::Clock;
 use weir::runtime::config::NodeConfig;
-use weir::solver::analysis::Analysis;
-use weir::solver::change_tracker::XPartialMax;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::options::{MethodName, SolveOptions};
-use weir::solver::system::{LinearSystem, MatrixArrays};
 use weir::stream::frame_channel::ClientSocket;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, XPartialMax};
+use weir_solver::{MethodName, SolveOptions, gallery};
 
 fn engine(side: usize, options: SolveOptions) -> Box<Engine> {
     let system = gallery::poisson_2d(side, 3).unwrap();

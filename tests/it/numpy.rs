@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use weir::solver::assembly::assemble;
-use weir::solver::matrix_file::{read_matrix, read_rhs};
-use weir::solver::matrix_market::ReadLimits;
-use weir::solver::numpy::write_vector;
-use weir::solver::system::CsrMatrix;
+use weir_formats::matrix_file::{read_matrix, read_rhs};
+use weir_formats::matrix_market::ReadLimits;
+use weir_formats::numpy::write_vector;
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::assemble;
 
 use crate::files::case;
 

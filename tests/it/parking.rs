@@ -19,13 +19,10 @@ use weir::runtime::moment::Moment;
 use weir::runtime::storage::Storage;
 use weir::session::messages::{CostsUnavailable, OpenRefused};
 use weir::session::solve::{CostVerdict, SourcedDelta};
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::live::{Change, CostDelta};
-use weir::solver::options::SolveOptions;
-use weir::solver::system::LinearSystem;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem};
+use weir_solver::{Change, CostDelta, SolveOptions, gallery};
 
 use crate::support::SharedStorage;
 

@@ -6,12 +6,12 @@ use std::path::Path;
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use weir::solver::gallery;
-use weir::solver::matrix_market::{ReadLimits, read_matrix, read_rhs};
-use weir::solver::system::{CsrMatrix, LinearSystem};
-use weir::solver::updatable_factor::{
+use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::direct::updatable::{
     ChangeRefusal, PathEngine, PathLimits, PathPlan, PathRefusal,
 };
+use weir_solver::{CsrMatrix, gallery};
 
 use crate::support::{Dense, dense_solution, system_of};
 

@@ -10,13 +10,10 @@ use weir::protocol::status::SessionState;
 use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::config::NodeConfig;
 use weir::session::solve::SourcedDelta;
-use weir::solver::analysis::Analysis;
-use weir::solver::change_tracker::XPartialMax;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::live::{Change, CostDelta};
-use weir::solver::options::SolveOptions;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, XPartialMax};
+use weir_solver::{Change, CostDelta, SolveOptions, gallery};
 
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;

@@ -22,8 +22,7 @@ use weir::simulation::minimize::minimize;
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::{Line, Story};
 use weir::simulation::world::{self, WorldOutcome};
-use weir::solver::correction::Correction;
-use weir::solver::live::EngineName;
+use weir_solver::advanced::{Correction, EngineName};
 
 const CONSTANT_STORM: &str = include_str!("../../scenarios/storm.yaml");
 const DRIFT: &str = include_str!("../../scenarios/drift.yaml");

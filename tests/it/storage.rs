@@ -19,7 +19,7 @@ use weir::runtime::storage::redis::{Member, RedisStorage};
 use weir::runtime::storage::{
     KeptSession, NodeAddress, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
 };
-use weir::solver::live::{Change, CostDelta};
+use weir_solver::{Change, CostDelta};
 
 use crate::support::Draws;
 

@@ -11,13 +11,10 @@ use weir::policy::access::Tenant;
 use weir::policy::roster::{Roster, RosterChange};
 use weir::runtime::storage::folder::FolderStorage;
 use weir::runtime::storage::{Storage, StorageFault, StorageWrite, TakenUp, Unkept, all_unkept};
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery::draws;
-use weir::solver::matrix_market::{ReadLimits, read_matrix, read_rhs};
-use weir::solver::options::SolveOptions;
-use weir::solver::outcome::{Outcome, Refusal, Step};
-use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_solver::SolveOptions;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, Outcome, Refusal, Step, draws};
 
 /// Draws of a test, all of them from its seed.
 pub struct Draws(ChaCha8Rng);

@@ -1,11 +1,11 @@
 //! An analysis as people read it: one line a finding, then a verdict for each method.
 
 use owo_colors::{OwoColorize, Stream, Style};
-
-use crate::cli::text::grouped;
-use crate::solver::analysis::{
+use weir_solver::advanced::analysis::{
     Analysis, Definiteness, Dominance, DominanceKind, HMatrixProof, StructuralRank, Verdict,
 };
+
+use crate::cli::text::grouped;
 
 const LABEL_WIDTH: usize = 14;
 const LINE_WIDTH: usize = 100;

@@ -4,10 +4,11 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use weir_solver::BoundKind;
+use weir_solver::advanced::EngineName;
+
 use crate::cli::bench::storm::{State, Told};
 use crate::cli::text::grouped;
-use crate::solver::accuracy::BoundKind;
-use crate::solver::live::EngineName;
 
 const WIDTH: usize = 960;
 const LEFT: f64 = 84.0;

@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::draws::below;
+use weir_solver::advanced::{EngineName, LinearSystem};
+use weir_solver::{BoundKind, Change, CostDelta, SolveOptions};
 
 use crate::cli::text::seconds;
 use crate::ids::{NodeId, SessionId, SystemVersion};
@@ -17,12 +21,6 @@ use crate::runtime::moment::Moment;
 use crate::session::messages::CostsUnavailable;
 use crate::session::opening::{PreparedSession, Refused};
 use crate::session::solve::{CostVerdict, SourcedDelta};
-use crate::solver::accuracy::BoundKind;
-use crate::solver::analysis::Analysis;
-use crate::solver::gallery::draws::below;
-use crate::solver::live::{Change, CostDelta, EngineName};
-use crate::solver::options::SolveOptions;
-use crate::solver::system::LinearSystem;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 
 /// Each change multiplies what it meets by 1 plus or minus this.
@@ -340,8 +338,9 @@ fn state(version: u64, update: &IterationUpdate) -> State {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::gallery;
+
     use super::*;
-    use crate::solver::gallery;
 
     #[test]
     fn the_weather_lasts_as_long_as_the_storm_and_no_change_is_lost() {

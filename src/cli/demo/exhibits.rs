@@ -1,8 +1,8 @@
 //! The systems that the demo shows. The grids are part of the binary, so that an installed one has them.
 
-use crate::solver::gallery::{self, GalleryError};
-use crate::solver::matrix_market::{ReadLimits, read_matrix, read_rhs};
-use crate::solver::system::LinearSystem;
+use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery::{self, GalleryError};
 
 /// A shipped system as it lies in `scenarios/systems/`.
 #[derive(Debug, Clone, Copy)]

@@ -4,12 +4,12 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use serde_json::Value;
+use weir_solver::advanced::LinearSystem;
 
 use crate::cli::demo::client::{self, ask, numbers};
 use crate::cli::demo::exhibits::{self, Grid};
 use crate::cli::demo::{DemoError, TOLERANCE};
 use crate::runtime::clock::Clock;
-use crate::solver::system::LinearSystem;
 
 /// Changes that are sent.
 pub const CHANGES: usize = 20_000;

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use weir_solver::advanced::{
+    Engine, MethodSwitch, Outcome, Preparation, Progress, Step, StopReason,
+};
+
 use crate::runtime::clock::Clock;
-use crate::solver::engine::Engine;
-use crate::solver::outcome::{MethodSwitch, Outcome, Preparation, Progress, Step, StopReason};
 
 /// How a solve on the command line ended.
 #[derive(Debug, Clone, PartialEq)]

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use weir_solver::advanced::entries::{Accuracy, BoundKind, EntryAnswer, EntryEnd, InquiryOptions};
+
 use crate::cli::solve::{BadInput, SolveArguments};
 use crate::cli::text::{grouped, seconds};
 use crate::cli::{Form, fail};
@@ -13,7 +15,6 @@ use crate::protocol::entries::{
 use crate::protocol::warning::Warning;
 use crate::runtime::clock::Clock;
 use crate::runtime::system_files::{RhsSource, read_system};
-use crate::solver::proof::entry::{Accuracy, BoundKind, EntryAnswer, EntryEnd, InquiryOptions};
 
 /// A part of an entry.
 pub fn part(text: &str) -> Result<f64, String> {

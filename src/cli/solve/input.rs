@@ -3,17 +3,14 @@
 use std::path::Path;
 
 use clap::Args;
+use weir_formats::edge_table::{EdgeTable, Injection};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem, Step};
+use weir_solver::{SolveOptions, Undetermined};
 
 use crate::cli::solve::report::Potential;
 use crate::cli::solve::{BadInput, SolveArguments};
-use crate::runtime::edge_table::{EdgeTable, Injection};
 use crate::runtime::system_files::{RhsSource, read_system};
-use crate::solver::analysis::Analysis;
-use crate::solver::engine::Engine;
-use crate::solver::options::SolveOptions;
-use crate::solver::outcome::Step;
-use crate::solver::system::LinearSystem;
-use crate::solver::undetermined::Undetermined;
 
 #[derive(Debug, Args)]
 #[command(

@@ -3,10 +3,11 @@
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
+use weir_formats::{matrix_market, numpy};
+
 use crate::cli::solve::BadInput;
 use crate::cli::solve::input::is_csv;
 use crate::cli::solve::report::Report;
-use crate::solver::{matrix_market, numpy};
 
 /// Found out before the work rather than after it.
 pub fn check_writable(path: &Path) -> Result<(), BadInput> {

@@ -5,13 +5,12 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use weir_solver::advanced::{Engine, MethodSwitch, Preparation, Progress};
 
 use crate::cli::solve::drive::Watcher;
 use crate::policy::convergence::{Convergence, Measured};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::solver::engine::Engine;
-use crate::solver::outcome::{MethodSwitch, Preparation, Progress};
 
 const TICKS: u64 = 1_000;
 const REDRAW: Duration = Duration::from_millis(50);

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use owo_colors::{AnsiColors, OwoColorize, Stream};
 use serde::Serialize;
+use weir_solver::advanced::analysis::{Analysis, Definiteness, DominanceKind};
+use weir_solver::advanced::{Engine, LinearSystem, MethodSwitch, Refusal};
+use weir_solver::{BoundKind, SolveOptions, StatedBound, Undetermined};
 
 use crate::cli::solve::drive::{Driven, Ending};
 use crate::cli::solve::input::Network;
@@ -15,13 +18,6 @@ use crate::policy::remedy::way_out;
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::system_files::RhsSource;
-use crate::solver::accuracy::{BoundKind, StatedBound};
-use crate::solver::analysis::{Analysis, Definiteness, DominanceKind};
-use crate::solver::engine::Engine;
-use crate::solver::options::SolveOptions;
-use crate::solver::outcome::{MethodSwitch, Refusal};
-use crate::solver::system::LinearSystem;
-use crate::solver::undetermined::Undetermined;
 
 /// Where the time went.
 #[derive(Debug, Clone)]

@@ -16,6 +16,8 @@ use futures_util::future::{Either, join_all, select};
 
 pub use crate::http::api::costs::pending_updates::PendingUpdates;
 
+use weir_formats::numpy::inflated_bytes;
+
 use crate::http::access::Access;
 use crate::http::api::costs::addressed::{Addressed, addressed};
 use crate::http::api::costs::pending_updates::Answered;
@@ -35,7 +37,6 @@ use crate::protocol::costs::{
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
-use crate::solver::numpy::inflated_bytes;
 
 /// An item of a body is an edit at most (40 to 48 bytes), beside the arrays that it was read into (12).
 const BYTES_OF_ITEM: u64 = 64;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
+use weir_solver::advanced::entries::InquiryFault;
 
 use crate::http::access::Access;
 use crate::http::error::HttpProblem;
@@ -20,7 +21,6 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
 use crate::session::messages::QuestionUnavailable;
 use crate::session::question::{EntriesQuestion, EntriesState};
-use crate::solver::proof::entry::InquiryFault;
 
 /// Answers for entries; a client that leaves ends the work on its answer.
 pub async fn entries(

@@ -9,11 +9,13 @@ use actix_web::body::SizedStream;
 use actix_web::web::{Bytes, Path};
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use futures_util::stream;
+use weir_solver::Accuracy;
 
 use crate::http::access::Access;
 use crate::http::error::HttpProblem;
-use crate::http::request::address::{WAIT_DEFAULT, read_at_least, read_wait};
-use crate::http::request::address::{query_pairs, session_of};
+use crate::http::request::address::{
+    WAIT_DEFAULT, query_pairs, read_at_least, read_wait, session_of,
+};
 use crate::http::request::negotiation::negotiate;
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
@@ -22,7 +24,6 @@ use crate::protocol::json::{Fault, Faults, JsonObject, write_f64, write_u64};
 use crate::protocol::ndjson::write_accuracy;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::session::messages::Reading;
-use crate::solver::accuracy::Accuracy;
 
 /// Entries rendered at a time: 64 KiB in binary, about 150 KiB in JSON.
 const ENTRIES_AT_A_TIME: usize = 8_192;

@@ -2,6 +2,7 @@
 //! It is made of the frames that a stream would have had.
 
 use actix_web::HttpResponse;
+use weir_solver::{Accuracy, MethodName, PreconditionerName, StatedBound};
 
 use crate::http::api::solution::json_with;
 use crate::http::error::HttpProblem;
@@ -10,12 +11,8 @@ use crate::protocol::frame::{End, EndReason, FrameBody, Solution};
 use crate::protocol::json::JsonObject;
 use crate::protocol::ndjson::write_accuracy;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::warning::Warning;
-use crate::protocol::warning::write_warning;
+use crate::protocol::warning::{Warning, write_warning};
 use crate::session::opening::PreparedSession;
-use crate::solver::accuracy::Accuracy;
-use crate::solver::accuracy::StatedBound;
-use crate::solver::options::{MethodName, PreconditionerName};
 use crate::stream::frame_channel::FrameReceiver;
 
 /// What the frames of a solve have said so far.

@@ -1,6 +1,7 @@
 //! Ways to follow, ask and end a session.
 
 use serde_json::{Value, json};
+use weir_solver::StatedBound;
 
 use crate::http::api::sessions::{LINK_VALID_S, LINK_VALID_S_MAX};
 use crate::http::api::solution::INDICES_MAX;
@@ -22,7 +23,6 @@ use crate::protocol::schema::{Components, object, said};
 use crate::protocol::status::{
     NodeOverview, ResidualCourse, SessionLink, SessionStatus, SwarmStatus,
 };
-use crate::solver::accuracy::StatedBound;
 
 pub fn describe(components: &mut Components) -> Vec<Operation> {
     let status = components.add::<SessionStatus>();

@@ -1,6 +1,7 @@
 //! Ways to have a system solved.
 
 use serde_json::{Value, json};
+use weir_solver::{MethodName, PreconditionerName, StatedBound, Undetermined};
 
 use crate::http::openapi::SOLVING;
 use crate::http::openapi::operation::{Content, Operation};
@@ -20,9 +21,6 @@ use crate::protocol::socket::schema::add_socket;
 use crate::protocol::solve::schema::{add_solve, example};
 use crate::protocol::status::SessionStatus;
 use crate::protocol::warning::Warning;
-use crate::solver::accuracy::StatedBound;
-use crate::solver::options::{MethodName, PreconditionerName};
-use crate::solver::undetermined::Undetermined;
 
 /// Problems of every body.
 pub const OF_BODIES: [ProblemKind; 8] = [

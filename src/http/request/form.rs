@@ -5,13 +5,13 @@ use actix_multipart::{Field, Multipart};
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
 use futures_util::StreamExt;
+use weir_formats::numpy::inflated_bytes;
 
 use crate::http::request::body::{self, BodyLimits, BodyMeter};
 use crate::http::request::received::Received;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::runtime::system_files::GZIP_MAGIC;
-use crate::solver::numpy::inflated_bytes;
 
 /// Most parts of a form; one more than there are names, so that a repeated one is named.
 const PARTS_MAX: usize = 4;

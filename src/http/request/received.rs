@@ -1,10 +1,11 @@
 //! A body in plain text, before it is decoded: what it is, and how much its decoding may take.
 
+use weir_formats::matrix_file::entries_announced;
+use weir_formats::numpy;
+
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::Problem;
 use crate::protocol::solve::SolveRequest;
-use crate::solver::matrix_file::entries_announced;
-use crate::solver::numpy;
 
 /// A JSON item takes at least two bytes of text, and becomes a value and its place in compressed rows
 /// (8 and 4 bytes; the other forms have two or three items for an entry and need less for each). The
@@ -84,8 +85,9 @@ fn count(text: &[u8], separator: u8) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::advanced::MatrixArrays;
+
     use super::*;
-    use crate::solver::system::MatrixArrays;
 
     /// What the arrays of a request take, and the compressed rows that they become.
     fn taken(request: &SolveRequest) -> usize {

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
 use crate::ids::{SessionId, SystemVersion};
+use crate::layout::picture::{self, Picture};
 use crate::node::Node;
 use crate::node::messages::{DeleteSession, Deletion, GetParkedStatus, ListSessions, SettleStore};
 use crate::policy::access::Right;
@@ -21,7 +22,6 @@ use crate::session::messages::{
     SolutionUnavailable, Verify,
 };
 use crate::session::question::{MatrixState, SessionPicture};
-use crate::solver::picture::{self, Picture};
 use crate::swarm::message::{Answer, Question, Reply};
 use crate::swarm::node_error::NodeError;
 

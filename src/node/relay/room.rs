@@ -7,6 +7,8 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use serde_bytes::ByteBuf;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, LinearSystem};
 
 use crate::ids::SessionId;
 use crate::node::messages::{NoRoom, NotFetched, NotOpened, OpenSession, Release};
@@ -20,9 +22,6 @@ use crate::protocol::warning::Warning;
 use crate::runtime::storage::{Contact, NodeAddress, Peer};
 use crate::session::messages::OpenRefused;
 use crate::session::opening::PreparedSession;
-use crate::solver::analysis::Analysis;
-use crate::solver::engine::Engine;
-use crate::solver::system::LinearSystem;
 use crate::stream::frame_channel::ClientSocket;
 use crate::swarm::message::{Answer, Subscription, Task};
 use crate::swarm::node_error::NodeError;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use actix::{Context, Handler};
 use rand::RngExt;
 use tokio::sync::oneshot;
+use weir_solver::MethodName;
 
 use crate::ids::SessionId;
 use crate::node::messages::{NotOpened, OpenSession};
@@ -17,7 +18,6 @@ use crate::runtime::event::Event;
 use crate::runtime::mistake::Mistake;
 use crate::session::messages::{OpenRefused, SessionSeed};
 use crate::session::timer::run_later;
-use crate::solver::options::MethodName;
 
 /// Sessions that may wait for room. Each is in memory already.
 const WAITING_MAX: usize = 16;

@@ -1,13 +1,14 @@
 //! An update as an archive of NumPy arrays, for many edits at a time: `numpy.savez` writes it in a fraction of the
 //! time that JSON takes.
 
+use weir_formats::numpy::{Archive, NumpyError, indices_of, numbers_of};
+use weir_solver::{Change, CostDelta};
+
 use crate::ids::{SessionId, UpdateSource};
 use crate::protocol::costs::update::Reach;
 use crate::protocol::costs::{CostUpdate, EDITS_MAX, Receipt, Target};
 use crate::protocol::json::{Fault, Faults};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::solver::live::{Change, CostDelta};
-use crate::solver::numpy::{Archive, NumpyError, indices_of, numbers_of};
 
 const ARRAYS: [&str; 7] = [
     "delta_indices",
@@ -122,7 +123,7 @@ impl Arrays<'_> {
     fn read<T>(
         &mut self,
         name: &str,
-        convert: impl FnOnce(crate::solver::numpy::Array<'_>) -> Result<Vec<T>, NumpyError>,
+        convert: impl FnOnce(weir_formats::numpy::Array<'_>) -> Result<Vec<T>, NumpyError>,
     ) -> Vec<T> {
         match self.archive.array(name).and_then(|array| array.map(convert).transpose()) {
             Ok(numbers) => numbers.unwrap_or_default(),

@@ -1,11 +1,12 @@
 //! The edits of one update, from its JSON to the change that they make: additions to `b`, then settings
 //! of `b`, then settings of entries of `A`, wherever they stand in the text.
 
+use weir_solver::{Change, CostDelta};
+
 use crate::protocol::costs::EDITS_MAX;
 use crate::protocol::json::{Fault, JsonReader, Malformed};
 use crate::protocol::matrix::unknown_member;
 use crate::protocol::warning::Warning;
-use crate::solver::live::{Change, CostDelta};
 
 const DELTA_MEMBERS: [&str; 2] = ["indices", "values"];
 const RHS_MEMBERS: [&str; 3] = ["index", "old_value", "new_value"];

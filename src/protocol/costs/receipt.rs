@@ -1,12 +1,13 @@
 //! What is kept of an update while it is worked in, to answer it: its name, where its edits stood, what
 //! was ignored.
 
+use weir_solver::advanced::{DeltaFault, DeltaMember, EditFault, VALUE_MAX};
+
 use crate::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
 use crate::policy::idempotence::{Forgotten, IDS_MIN, IDS_WINDOW};
 use crate::protocol::json::{Fault, Faults};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
-use crate::solver::live::{DeltaFault, DeltaMember, EditFault, VALUE_MAX};
 
 /// What an answer says of the update that it answers.
 #[derive(Debug, Clone, Default, PartialEq)]

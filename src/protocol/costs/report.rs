@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use weir_solver::CostDelta;
+
 use crate::ids::SessionId;
 use crate::policy::reports::{
     AGENTS_MAX, AHEAD_MAX, CostFault, CostReport, REPORTED_MAX, ReportRefusal, ReportedEntry,
@@ -17,7 +19,6 @@ use crate::protocol::keys::Signature;
 use crate::protocol::options::not_acted_on;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
-use crate::solver::live::CostDelta;
 
 /// Members of a report that are read.
 pub(super) const MEMBERS: [&str; 9] = [

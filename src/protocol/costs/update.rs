@@ -1,6 +1,8 @@
 //! One update of costs, from its JSON (plan 2.2) to the change that it asks for. Whether the change can
 //! be made is decided where the system is.
 
+use weir_solver::CostDelta;
+
 use crate::ids::{FeedName, SessionId, UpdateKey, UpdateSource};
 use crate::policy::reports::CostReport;
 use crate::protocol::costs::edits::{Edits, ignore};
@@ -10,7 +12,6 @@ use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
 use crate::protocol::options::not_acted_on;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
-use crate::solver::live::CostDelta;
 
 /// Members of an update that are read.
 pub(super) const MEMBERS: [&str; 12] = [
@@ -289,11 +290,11 @@ pub fn name_of(reader: &mut JsonReader<'_>) -> Result<Option<String>, Malformed>
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use weir_solver::Change;
 
     use super::*;
     use crate::protocol::costs::edits::WARNINGS_MAX;
     use crate::protocol::costs::read_line;
-    use crate::solver::live::Change;
 
     fn session() -> SessionId {
         "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11".parse().unwrap()

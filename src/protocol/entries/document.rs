@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use weir_solver::advanced::entries::{Accuracy, BoundKind, EntryAnswer};
+
 use crate::protocol::entries::{AnswerGround, EntriesAnswer};
 use crate::protocol::json::{JsonObject, write_string};
 use crate::protocol::warning::Warning;
-use crate::solver::proof::entry::{Accuracy, BoundKind, EntryAnswer};
 
 /// The answer, `application/json`. About 400 bytes an entry.
 pub fn to_json(answer: &EntriesAnswer) -> Vec<u8> {

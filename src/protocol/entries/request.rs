@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::entries::{Accuracy, InquiryOptions};
+use weir_solver::advanced::{LinearSystem, MatrixArrays};
 
 use crate::ids::SessionId;
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
@@ -14,8 +16,6 @@ use crate::protocol::solve::{
     SolveRequest, VECTOR_EXPECTED, absent, invalid_system, read_session, text_of,
 };
 use crate::protocol::warning::Warning;
-use crate::solver::proof::entry::{Accuracy, InquiryOptions};
-use crate::solver::system::{LinearSystem, MatrixArrays};
 
 /// Most entries that one request may ask for: whoever wants more wants a solve.
 pub const ENTRIES_MAX: usize = 1_000;

@@ -1,12 +1,12 @@
 //! Schemas of requests for single entries and of their answers.
 
 use serde_json::{Map, Value, json};
+use weir_solver::advanced::entries::{BoundKind, EntryEnd, EntryMethod};
 
 use super::{ENTRIES_MAX, EntriesOptions, TIME_BUDGET_MAX};
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::schema::{Components, object, or_null, reference, said};
 use crate::protocol::warning::Warning;
-use crate::solver::proof::entry::{BoundKind, EntryEnd, EntryMethod};
 
 /// Adds `EntriesRequest`, `EntriesOptions` (the same without a system) and `EntriesAnswer`.
 pub fn add_entries(components: &mut Components) {

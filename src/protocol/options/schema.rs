@@ -1,13 +1,13 @@
 //! The schemas of options, by their names: the same in a JSON body, in an uploaded part and in an address.
 
 use serde_json::{Map, Value, json};
+use weir_solver::{MethodName, PreconditionerName, SolveOptions, Sweep};
 
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::verification::INTERVAL;
 use crate::protocol::feeds::{FOLLOWED_MAX, name_schema};
 use crate::protocol::schema::{Components, or_null, said};
 use crate::protocol::stream_options::{FLUSH_INTERVAL_MAX, TIME_BUDGET_MAX};
-use crate::solver::options::{MethodName, PreconditionerName, SolveOptions, Sweep};
 
 /// What each option may be, apart from `null`, which leaves the default.
 pub fn options(components: &mut Components) -> Map<String, Value> {

@@ -2,9 +2,7 @@
 //! decided in `problem`.
 
 use serde::{Deserialize, Serialize};
-
-use crate::solver::live::LiveStop;
-use crate::solver::outcome::StopReason;
+use weir_solver::advanced::{LiveStop, StopReason};
 
 /// The kind of a problem: last segment of its `type`, title, status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -653,9 +651,10 @@ impl ProblemKind {
 mod tests {
     use std::collections::BTreeSet;
 
+    use weir_solver::{MethodName, PreconditionerName};
+
     use super::*;
     use crate::protocol::frame::EndReason;
-    use crate::solver::options::{MethodName, PreconditionerName};
 
     #[test]
     fn codes_differ_and_statuses_are_errors() {

@@ -1,11 +1,11 @@
 //! Records that feeds need: an entry of a feed, and updates of a session together with its cursors.
 
 use serde_bytes::Bytes;
+use weir_solver::CostDelta;
 
 use super::{RecordFault, UpdateRecord, UpdateText, opened, sealed};
 use crate::ids::{SystemVersion, UpdateSource};
 use crate::protocol::feeds::FeedCursor;
-use crate::solver::live::CostDelta;
 
 const FEED_UPDATE: u8 = b'f';
 const WITH_CURSORS: u8 = b'p';

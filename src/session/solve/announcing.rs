@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use weir_solver::advanced::{Preparation, Progress, Selection, Work};
+
 use super::report::{LiveReport, Measured, QuantumReport, Report, StateReport};
 use super::{Keeper, Solve};
 use crate::ids::SystemVersion;
 use crate::policy::announcing::SinceAnnounced;
 use crate::runtime::event::StateReached;
 use crate::runtime::stopwatch::Stopwatch;
-use crate::solver::engine::Selection;
-use crate::solver::outcome::{Preparation, Progress, Work};
 
 impl Solve {
     /// Has the next quantum of a live session announce its state, also if that is as it was.

@@ -5,13 +5,12 @@
 //! made the set-up itself, to the bit. If one comes, it becomes a live solve that waits for the set-up; relaxation
 //! may begin before that is back.
 
+use weir_solver::advanced::{Engine, Outcome, Preparation, SetUpJob, Work};
+
 use super::{Keeper, Report, Solve};
 use crate::policy::scheduling;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::solve::FinishedSetUp;
-use crate::solver::engine::Engine;
-use crate::solver::live::SetUpJob;
-use crate::solver::outcome::{Outcome, Preparation, Work};
 
 impl Solve {
     /// A set-up that has left its engine, to be sent out.

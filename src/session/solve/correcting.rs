@@ -4,11 +4,11 @@
 //! Only a relaxation that is not certain to converge is judged by its trend. The norms of Krylov methods wander, so
 //! the solver watches those itself, iteration by iteration.
 
+use weir_solver::advanced::{Correction, Outcome, StopReason, Work};
+
 use super::{Keeper, Report, Solve};
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::question::Sample;
-use crate::solver::correction::Correction;
-use crate::solver::outcome::{Outcome, StopReason, Work};
 
 impl Solve {
     /// Does what it is told, and announces the state that this leaves. Why it has to end, where nothing

@@ -1,16 +1,13 @@
 //! Who keeps `x`: the engine of the solve, until it has converged or its system changes; then one that keeps it solved.
 //! What both can tell is asked here, so that nobody else has to know which one it is.
 
+use weir_solver::advanced::{Engine, MemoryFault, Outcome, Remedies, Selection};
+use weir_solver::{Accuracy, SolveOptions};
+
 use crate::ids::SystemVersion;
 use crate::protocol::record::Checkpoint;
 use crate::session::solve::Solve;
 use crate::session::solve::live::LiveSolve;
-use crate::solver::accuracy::Accuracy;
-use crate::solver::correction::Remedies;
-use crate::solver::engine::{Engine, Selection};
-use crate::solver::memory_fault::MemoryFault;
-use crate::solver::options::SolveOptions;
-use crate::solver::outcome::Outcome;
 
 /// Who keeps `x`. Empty only while a solve is handed over.
 pub(super) struct Solver(pub Option<Keeper>);

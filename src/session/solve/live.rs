@@ -6,8 +6,13 @@
 
 use std::time::Duration;
 
-use crate::ids::SystemVersion;
-use crate::ids::UpdateSource;
+use weir_solver::advanced::{
+    Corrected, Correction, Engine, EngineName, LiveEnd, LiveEngine, LiveRefusal, LiveStop,
+    LiveWork, Offer, Outcome, Preparation, SetUpJob, SolvedAnew, StopReason, Work,
+};
+use weir_solver::{Accuracy, CostDelta, StatedBound};
+
+use crate::ids::{SystemVersion, UpdateSource};
 use crate::policy::change_delay::Hold;
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotence::{AcceptedUpdates, Acquaintance, Counted};
@@ -18,15 +23,6 @@ use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::runtime::moment::Moment;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::solve::{CostVerdict, FinishedSetUp, SourcedDelta};
-use crate::solver::accuracy::Accuracy;
-use crate::solver::accuracy::StatedBound;
-use crate::solver::correction::{Corrected, Correction};
-use crate::solver::engine::Engine;
-use crate::solver::live::CostDelta;
-use crate::solver::live::{
-    EngineName, LiveEnd, LiveEngine, LiveRefusal, LiveStop, LiveWork, Offer, SetUpJob, SolvedAnew,
-};
-use crate::solver::outcome::{Outcome, Preparation, StopReason, Work};
 
 /// Entries touched between two looks at the clock, about 0.2 ms of work.
 const SLICE_ENTRIES: u64 = 1 << 17;
@@ -511,13 +507,13 @@ impl LiveSolve {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::advanced::LinearSystem;
+    use weir_solver::advanced::analysis::Analysis;
+    use weir_solver::{Change, CostDelta, CsrMatrix, SolveOptions};
+
     use super::*;
     use crate::runtime::clock::Clock;
     use crate::runtime::stopwatch::WorkCost;
-    use crate::solver::analysis::Analysis;
-    use crate::solver::live::{Change, CostDelta};
-    use crate::solver::options::SolveOptions;
-    use crate::solver::system::{CsrMatrix, LinearSystem};
 
     fn set_first_entry(live: &mut LiveSolve, value: f64) {
         let mut delta = CostDelta::default();

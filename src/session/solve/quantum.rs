@@ -5,6 +5,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::CostDelta;
+use weir_solver::advanced::{Correction, DeltaFault, SetUp};
 
 use crate::ids::{SessionId, SystemVersion, UpdateSource};
 use crate::policy::cost_merge::CostAggregation;
@@ -16,8 +18,6 @@ use crate::runtime::moment::Moment;
 use crate::runtime::storage::NodeAddress;
 use crate::session::question::Question;
 use crate::session::solve::Solve;
-use crate::solver::correction::Correction;
-use crate::solver::live::{CostDelta, DeltaFault, SetUp};
 
 /// Work on a solve for about `budget`, or one step if that is longer. The solve travels; nothing of it stays behind.
 pub struct Quantum {

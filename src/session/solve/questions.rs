@@ -5,6 +5,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use weir_solver::advanced::entries::Patience;
+use weir_solver::advanced::{Probed, Work};
+
 use crate::ids::SystemVersion;
 use crate::policy::scheduling::{self, Lane};
 use crate::policy::verification::{Claim, Verdict};
@@ -13,9 +16,6 @@ use crate::session::question::{
     Answer, EntriesQuestion, EntriesState, MatrixState, ProbedState, Question, Sample,
 };
 use crate::session::solve::{Keeper, Solve};
-use crate::solver::outcome::Work;
-use crate::solver::probe::Probed;
-use crate::solver::proof::entry::Patience;
 
 impl Solve {
     /// The queue for a quantum that has these questions to answer.

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
+use weir_solver::advanced::{
+    Changes, Corrected, Correction, LiveStop, MethodSwitch, Outcome, Settlement,
+};
+use weir_solver::{MethodName, PreconditionerName, StatedBound};
+
 use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::session::question::{Answer, ProbedState};
 use crate::session::solve::CostVerdict;
 use crate::session::solve::live::{Accepted, Drain};
-use crate::solver::accuracy::StatedBound;
-use crate::solver::change_tracker::Changes;
-use crate::solver::correction::{Corrected, Correction};
-use crate::solver::live::{LiveStop, Settlement};
-use crate::solver::options::{MethodName, PreconditionerName};
-use crate::solver::outcome::{MethodSwitch, Outcome};
 
 /// The last state that was announced.
 #[derive(Debug, Clone, Copy, PartialEq)]

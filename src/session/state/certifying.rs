@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use weir_solver::advanced::{LinearSystem, Replica};
+
 use super::State;
 use super::life::Life;
 use crate::policy::quorum::quorum_of;
@@ -10,8 +12,6 @@ use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::protocol::warning::Warning;
 use crate::session::effect::Effect;
 use crate::session::messages::{AskCertificate, FromCoordinator, ToCoordinator};
-use crate::solver::replica::Replica;
-use crate::solver::system::LinearSystem;
 
 /// Of a session that has a coordinator.
 #[derive(Debug, Default)]

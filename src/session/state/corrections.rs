@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use weir_solver::advanced::{Corrected, Correction, MethodSwitch, StopReason};
+
 use crate::policy::correcting::{Cause, Corrector, Drift, DriftKind};
 use crate::policy::residuals::Observation;
 use crate::protocol::frame::{CorrectionMade, FrameBody};
@@ -11,8 +13,6 @@ use crate::session::effect::{Effect, Observed};
 use crate::session::question::ProbedState;
 use crate::session::solve::{QuantumReport, Report, Solve};
 use crate::session::state::State;
-use crate::solver::correction::{Corrected, Correction};
-use crate::solver::outcome::{MethodSwitch, StopReason};
 
 /// The corrections of one session.
 #[derive(Default)]

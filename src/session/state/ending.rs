@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
+use weir_solver::advanced::{OtherMethods, Outcome, StopReason};
 
 use crate::ids::FrameSequence;
 use crate::policy::remedy;
@@ -21,8 +22,6 @@ use crate::session::state::life::{AwayFor, Left, Life};
 use crate::session::state::set_up::PendingSetUp;
 use crate::session::state::summary::{milliseconds, solution_of};
 use crate::session::state::{CONSECUTIVE_STATES, State};
-use crate::solver::engine::OtherMethods;
-use crate::solver::outcome::{Outcome, StopReason};
 
 impl State {
     /// Ends now if the solve is at home or in a long set-up, else as soon as it is back.

@@ -1,6 +1,8 @@
 //! What a session's stream says of a quantum: states, set-ups, switches of method, signals of convergence
 //! and what keeps the present system from being solved.
 
+use weir_solver::advanced::{LiveStop, Settlement};
+
 use crate::ids::SystemVersion;
 use crate::policy::convergence::Measured;
 use crate::policy::remedy;
@@ -14,7 +16,6 @@ use crate::session;
 use crate::session::solve::{Report, StateReport};
 use crate::session::state::summary::{milliseconds, solution_of};
 use crate::session::state::{CONSECUTIVE_STATES, State};
-use crate::solver::live::{LiveStop, Settlement};
 
 impl State {
     /// The first solution of a live session; from now on listeners follow it by its changes.

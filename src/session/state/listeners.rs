@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use weir_solver::advanced::XPartialMax;
+
 use crate::ids::SubscriptionId;
 use crate::protocol::frame::{EndReason, FrameBody, Heartbeat};
 use crate::runtime::event::{Event, ListenerLeft};
-use crate::session::effect::Newcomer;
-use crate::session::effect::{Alarm, Effect};
+use crate::session::effect::{Alarm, Effect, Newcomer};
 use crate::session::messages::Subscribe;
 use crate::session::state::State;
 use crate::session::state::summary::solution_of;
-use crate::solver::change_tracker::XPartialMax;
 
 impl State {
     /// One more listener; one that is late has missed something.

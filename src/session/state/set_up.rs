@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use weir_solver::advanced::SetUpJob;
+
 use crate::session::effect::Effect;
 use crate::session::solve::FinishedSetUp;
 use crate::session::state::State;
-use crate::solver::live::SetUpJob;
 
 /// Where the set-up is, and the bytes that count for it until the solve has taken it over.
 pub enum PendingSetUp {

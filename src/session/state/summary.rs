@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Changes, Engine};
+use weir_solver::{MethodName, PreconditionerName};
+
 use crate::ids::SystemVersion;
 use crate::protocol::frame::{
     EngineUpdate, IterationUpdate, LiveUpdate, Performance, SessionOpened, SettledVersion,
@@ -11,10 +15,6 @@ use crate::protocol::frame::{
 use crate::protocol::warning::Warning;
 use crate::session::messages::SolutionState;
 use crate::session::solve::{LiveReport, Solve, StateReport};
-use crate::solver::analysis::Analysis;
-use crate::solver::change_tracker::Changes;
-use crate::solver::engine::Engine;
-use crate::solver::options::{MethodName, PreconditionerName};
 
 /// What does not change while the session runs, apart from the method in force.
 pub struct Summary {

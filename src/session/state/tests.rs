@@ -1,6 +1,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use rand::{RngExt, SeedableRng};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{LinearSystem, Rows, SetUpJob};
+use weir_solver::{Change, CostDelta, SolveOptions, gallery};
 
 use super::*;
 use crate::ids::{UpdateKey, UpdateSource};
@@ -15,11 +18,6 @@ use crate::session::messages::{Kept, SessionEnded};
 use crate::session::opening::PreparedSession;
 use crate::session::restoring::{self, Ready};
 use crate::session::solve::{CostVerdict, FinishedSetUp};
-use crate::solver::analysis::Analysis;
-use crate::solver::gallery;
-use crate::solver::live::{Change, CostDelta, SetUpJob};
-use crate::solver::options::SolveOptions;
-use crate::solver::system::{LinearSystem, Rows};
 
 /// What the node of these sessions leaves to their solvers.
 const SOLVER_BYTES_MAX: u64 = 1 << 30;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use weir_solver::CostDelta;
+
 use crate::ids::SystemVersion;
 use crate::policy::durability::{first_number, life_of};
 use crate::simulation::judge::KnownSystem;
-use crate::solver::live::CostDelta;
 
 #[derive(Debug)]
 pub struct Account {

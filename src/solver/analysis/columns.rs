@@ -1,8 +1,8 @@
 //! Sums over columns of a matrix that is stored by rows, without a transpose.
 
 use super::dominance::LineSum;
-use crate::solver::kernel::prefetch;
-use crate::solver::system::Rows;
+use crate::sparse::kernel::prefetch;
+use crate::sparse::system::Rows;
 
 /// Matrices with fewer columns keep their sums in cache.
 const PREFETCHED_COLUMNS_MIN: usize = 1 << 15;

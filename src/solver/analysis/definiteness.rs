@@ -1,11 +1,12 @@
 //! Is a symmetric `A` positive definite? Proven, refuted by evidence, or left open: only a
 //! factorisation would decide the rest.
 
-use super::pass::Findings;
-use super::{Entry, HMatrixProof, SYMMETRY_ROUNDING, Symmetry};
-use crate::solver::system::Rows;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use super::pass::Findings;
+use super::{Entry, HMatrixProof, SYMMETRY_ROUNDING, Symmetry};
+use crate::sparse::system::Rows;
 
 /// What is known about `xᵀ A x > 0`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]

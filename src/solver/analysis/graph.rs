@@ -2,7 +2,7 @@
 //! dominant lines lead.
 
 use super::dominance::{Reach, RowStanding};
-use crate::solver::system::Rows;
+use crate::sparse::system::Rows;
 
 /// Arrows between lines. A stored zero is none.
 #[derive(Clone, Copy)]

@@ -4,9 +4,10 @@
 //! Hopcroft and Karp, SIAM J. Comput. 1973, started from the diagonal: O(nnz √n) at worst, one look at
 //! the diagonal for most systems, and stopped at a multiple of nnz.
 
-use crate::solver::system::Rows;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::sparse::system::Rows;
 
 /// Entries looked at, per stored entry, before the search gives up.
 const EFFORT_PER_ENTRY: usize = 50;
@@ -234,10 +235,11 @@ fn nonzero_columns(rows: Rows<'_>, row: usize) -> impl Iterator<Item = usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::solver::assembly::assemble;
-    use crate::solver::system::MatrixArrays;
     use proptest::prelude::*;
+
+    use super::*;
+    use crate::sparse::assembly::assemble;
+    use crate::sparse::system::MatrixArrays;
 
     fn rank_of(n: usize, dense: &[f64]) -> StructuralRank {
         let matrix = assemble(n, n, MatrixArrays::Dense { values: dense.to_vec() }).unwrap();

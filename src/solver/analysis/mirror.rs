@@ -5,8 +5,8 @@
 //! asked for by the rows above it, in ascending order, so one position per row finds them all.
 
 use super::{Asymmetry, Components, SYMMETRY_ROUNDING, Symmetry};
-use crate::solver::kernel::prefetch;
-use crate::solver::system::Rows;
+use crate::sparse::kernel::prefetch;
+use crate::sparse::system::Rows;
 
 /// Matrices with fewer rows keep their positions in cache.
 const PREFETCHED_ROWS_MIN: usize = 1 << 15;

@@ -1,14 +1,16 @@
 //! The pass over rows of `A`, with the sums of the columns beside them. Blocks of rows run in parallel
 //! and are merged in order, so the findings do not depend on the number of threads.
 
+use std::sync::OnceLock;
+
+use rayon::prelude::*;
+
 use super::columns::ColumnSum;
 use super::dominance::{LineSum, RowStanding, Tally};
 use super::graph::{Arrows, ColumnPattern};
 use super::matching::StructuralRank;
 use super::{Bandwidth, Diagonal, Entry, Signs, Structure};
-use crate::solver::system::Rows;
-use rayon::prelude::*;
-use std::sync::OnceLock;
+use crate::sparse::system::Rows;
 
 const BLOCK_ROWS: usize = 4096;
 /// Matrices with fewer entries are read by one thread: waking a second one takes as long.

@@ -2,10 +2,11 @@
 //! are said only where a theorem says so; everything else is "possible", with what speaks for or
 //! against it.
 
-use super::{Analysis, Definiteness, HMatrixProof, StructuralRank};
-use crate::solver::options::MethodName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use super::{Analysis, Definiteness, HMatrixProof, StructuralRank};
+use crate::types::options::MethodName;
 
 /// What is known in advance about a method on a system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]

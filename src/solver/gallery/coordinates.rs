@@ -1,7 +1,7 @@
 //! Entries of a generated matrix in any order, and networks of resistors made of them.
 
-use crate::solver::assembly::assemble;
-use crate::solver::system::{CsrMatrix, MatrixArrays};
+use crate::sparse::assembly::assemble;
+use crate::sparse::system::{CsrMatrix, MatrixArrays};
 
 pub(super) struct Coordinates {
     rows: Vec<u32>,

@@ -1,33 +1,22 @@
-//! A system that changes while its solution is kept: deltas, the matrix under change, the state
-//! `(x, r = b − A x)` that follows them, and relaxation of what they leave. Pure: which engine works, and
-//! what is proven of the state, is decided elsewhere.
+//! A system that stays solved while `A` and `b` change.
+//!
+//! [`system`] holds `A`, `b`, `x` and the residual. Three strategies reduce that residual: [`relax`], [`update`] and
+//! [`warm`]. [`engine`] runs them and decides when the system is settled.
 
-mod active;
-mod delta;
-mod engine;
-mod healing;
-mod matrix;
-mod node;
-mod overlay;
-mod probe;
-mod push;
-mod refinement;
-mod relaxation_proof;
-mod slack;
-mod sliced;
-mod state;
-mod sweep;
+pub(crate) mod engine;
+pub(crate) mod proof;
+pub(crate) mod relax;
+pub(crate) mod report;
+pub(crate) mod system;
+pub(crate) mod tolerance;
+pub(crate) mod update;
+pub(crate) mod warm;
 
-pub use delta::{
-    Change, CostDelta, DeltaFault, DeltaMember, Edit, EditFault, EntryPlace, FAULTS_MAX, RhsPlace,
-    VALUE_MAX,
-};
-pub use engine::{
-    EngineName, LiveEnd, LiveEngine, LiveInquiry, LiveRefusal, LiveStop, LiveWork, Offer,
-    PUSH_ENTRIES_MAX, RelaxationFailure, SetUp, SetUpJob, Settlement, SolvedAnew,
-};
-pub use healing::Repaired;
-pub use matrix::{ENTRIES_MAX, LiveMatrix};
-pub use push::{RelaxationEnd, Relaxed};
-pub use relaxation_proof::{Ground, RelaxationProof, RelaxationRefusal};
-pub use state::{Applied, EntryChange, LiveFault, LiveSystem, Measurement, ReplayFault, RhsChange};
+pub use crate::types::update::{EntryPlace, FAULTS_MAX, RhsPlace};
+pub use engine::{LiveInquiry, PUSH_ENTRIES_MAX};
+pub use relax::push::Relaxed;
+pub use relax::relaxation_proof::{Ground, RelaxationProof, RelaxationRefusal};
+pub use report::{RelaxationEnd, RelaxationFailure};
+pub use system::healing::Repaired;
+pub use system::matrix::{ENTRIES_MAX, LiveMatrix};
+pub use system::{Applied, EntryChange, LiveFault, Measurement, ReplayFault, RhsChange};

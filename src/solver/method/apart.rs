@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use crate::solver::iterate::{Advance, Iterate, Problem};
-use crate::solver::method::Method;
-use crate::solver::outcome::{Preparation, StopReason, Work};
-use crate::solver::snapshot::Snapshot;
+use crate::method::Method;
+use crate::method::snapshot::Snapshot;
+use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::types::outcome::{Preparation, StopReason, Work};
 
 /// The next step of a method's set-up.
 #[derive(Debug)]

@@ -1,13 +1,13 @@
 //! Stabilised bi-conjugate gradients, preconditioned from the right.
 
-use crate::solver::huge_pages;
-use crate::solver::iterate::{Advance, Iterate, Problem};
-use crate::solver::kernel::{self, chunk_sum};
-use crate::solver::method::pace::Pace;
-use crate::solver::options::MethodName;
-use crate::solver::outcome::{Preparation, Work};
-use crate::solver::preconditioner::{Blueprint, Diagonals, Preconditioner};
-use crate::solver::system::Rows;
+use crate::method::pace::Pace;
+use crate::preconditioner::{Blueprint, Diagonals, Preconditioner};
+use crate::sparse::huge_pages;
+use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::sparse::kernel::{self, chunk_sum};
+use crate::sparse::system::Rows;
+use crate::types::options::MethodName;
+use crate::types::outcome::{Preparation, Work};
 
 /// `|r̂ · r|` below this fraction of `‖r̂‖ ‖r‖` means that the shadow residual has worn out.
 const SHADOW_MIN: f64 = 1e-14;

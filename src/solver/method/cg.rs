@@ -1,13 +1,13 @@
 //! Preconditioned conjugate gradients.
 
-use crate::solver::huge_pages;
-use crate::solver::iterate::{Advance, Iterate, Problem};
-use crate::solver::kernel::{self, chunk_sum};
-use crate::solver::method::pace::Pace;
-use crate::solver::options::MethodName;
-use crate::solver::outcome::{Preparation, StopReason, Work};
-use crate::solver::preconditioner::{Blueprint, Diagonals, Preconditioner};
-use crate::solver::system::Rows;
+use crate::method::pace::Pace;
+use crate::preconditioner::{Blueprint, Diagonals, Preconditioner};
+use crate::sparse::huge_pages;
+use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::sparse::kernel::{self, chunk_sum};
+use crate::sparse::system::Rows;
+use crate::types::options::MethodName;
+use crate::types::outcome::{Preparation, StopReason, Work};
 
 /// Preconditioned conjugate gradients for symmetric positive definite `A`.
 ///

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use crate::solver::method::hybrid::Candidate;
-use crate::solver::method::{Method, with_preconditioner};
-use crate::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use crate::solver::outcome::StopReason;
+use crate::method::hybrid::Candidate;
+use crate::method::{Method, with_preconditioner};
+use crate::types::options::{MethodName, PreconditionerName, SolveOptions};
+use crate::types::outcome::StopReason;
 
 /// What was chosen for a system, and why.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,12 +1,12 @@
 //! Gauss-Seidel sweeps, forward or symmetric, with damping as the SOR or SSOR weight.
 
-use crate::solver::huge_pages;
-use crate::solver::iterate::{Advance, Iterate, Problem};
-use crate::solver::kernel::{self, CHUNK, Pair, Reach};
-use crate::solver::options::Sweep;
-use crate::solver::outcome::{Preparation, Work};
-use crate::solver::preconditioner::{Diagonals, follow_diagonal, inverse_diagonal};
-use crate::solver::system::Rows;
+use crate::preconditioner::{Diagonals, follow_diagonal, inverse_diagonal};
+use crate::sparse::huge_pages;
+use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::sparse::kernel::{self, CHUNK, Pair, Reach};
+use crate::sparse::system::Rows;
+use crate::types::options::Sweep;
+use crate::types::outcome::{Preparation, Work};
 
 /// Row by row, `xᵢ ← xᵢ + ω/aᵢᵢ (bᵢ − aᵢ · x)` with the entries of `x` that are already new.
 ///
@@ -157,8 +157,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::solver::gallery;
-    use crate::solver::system::LinearSystem;
+    use crate::gallery;
+    use crate::sparse::system::LinearSystem;
 
     /// Sweeps as the definition has them, on a dense copy.
     fn swept(system: &LinearSystem, weight: f64, sweep: Sweep, x: &mut [f64]) {

@@ -1,12 +1,11 @@
 //! Restarted GMRES, preconditioned from the right.
 
-use crate::solver::huge_pages;
-use crate::solver::iterate::{Advance, Iterate, Problem};
-use crate::solver::kernel;
-use crate::solver::options::MethodName;
-use crate::solver::outcome::{Preparation, StopReason, Work};
-use crate::solver::preconditioner::{Blueprint, Diagonals, Preconditioner};
-use crate::solver::system::Rows;
+use crate::preconditioner::{Blueprint, Diagonals, Preconditioner};
+use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::sparse::system::Rows;
+use crate::sparse::{huge_pages, kernel};
+use crate::types::options::MethodName;
+use crate::types::outcome::{Preparation, StopReason, Work};
 
 /// A new basis vector that keeps less than this of its length is orthogonalised a second time.
 ///
@@ -340,10 +339,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::solver::amg::Symmetry;
-    use crate::solver::gallery;
-    use crate::solver::options::PreconditionerName;
-    use crate::solver::system::LinearSystem;
+    use crate::gallery;
+    use crate::preconditioner::amg::Symmetry;
+    use crate::sparse::system::LinearSystem;
+    use crate::types::options::PreconditionerName;
 
     /// The largest departure of `VᵀV` from the identity after `steps`.
     fn departure(system: &LinearSystem, steps: usize) -> f64 {

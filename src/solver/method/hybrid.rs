@@ -1,14 +1,14 @@
 //! `hybrid`: which methods to try on a system, in which order, and why. Owns the choice; the engine
 //! carries it out and moves on to the next candidate when one stalls, breaks down or is too dear.
 
-use crate::solver::analysis::{Analysis, Asymmetry, Definiteness, Diagonal, Verdict};
-use crate::solver::method::direct::Shape;
-use crate::solver::method::neighbourhood::{self, Extent};
-use crate::solver::method::with_preconditioner;
-use crate::solver::options::{MethodName, PreconditionerName, SolveOptions};
-use crate::solver::outcome::Refusal;
-use crate::solver::proof::{self, SearchLimits};
-use crate::solver::system::Rows;
+use crate::analysis::{Analysis, Asymmetry, Definiteness, Diagonal, Verdict};
+use crate::bounds::{self, SearchLimits};
+use crate::direct::Shape;
+use crate::method::neighbourhood::{self, Extent};
+use crate::method::with_preconditioner;
+use crate::sparse::system::Rows;
+use crate::types::options::{MethodName, PreconditionerName, SolveOptions};
+use crate::types::outcome::Refusal;
 
 /// One method to try.
 #[derive(Debug, Clone, PartialEq)]
@@ -406,7 +406,7 @@ fn refuse_relaxation(
         entries_max: REFUTING_PRODUCTS_MAX * rows.values.len() as u64,
         memory_bytes_max: options.memory_bytes_max,
     };
-    match proof::find(rows, limits) {
+    match bounds::find(rows, limits) {
         Err(fault) if fault.refutes() => refusal(format!(
             "symmetric and indefinite, entry ({row}, {row}) is {value}, and {fault}"
         )),
@@ -450,10 +450,10 @@ pub(crate) fn certain(analysis: &Analysis, candidate: &Candidate, options: &Solv
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::solver::engine::Engine;
-    use crate::solver::gallery;
-    use crate::solver::outcome::{Outcome, Step};
-    use crate::solver::system::{LinearSystem, MatrixArrays};
+    use crate::cold::Engine;
+    use crate::gallery;
+    use crate::sparse::system::{LinearSystem, MatrixArrays};
+    use crate::types::outcome::{Outcome, Step};
 
     fn last(system: &LinearSystem, options: &SolveOptions) -> Candidate {
         let analysis = Analysis::of(system);

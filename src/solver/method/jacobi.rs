@@ -1,10 +1,10 @@
 //! Damped Jacobi: every row is corrected by its own residual over its diagonal.
 
-use crate::solver::iterate::{Advance, Iterate, Problem};
-use crate::solver::kernel;
-use crate::solver::outcome::{Preparation, Work};
-use crate::solver::preconditioner::{Diagonals, follow_diagonal, inverse_diagonal};
-use crate::solver::system::Rows;
+use crate::preconditioner::{Diagonals, follow_diagonal, inverse_diagonal};
+use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::sparse::kernel;
+use crate::sparse::system::Rows;
+use crate::types::outcome::{Preparation, Work};
 
 /// `x ← x + ω D⁻¹ (b − A x)`.
 ///

@@ -8,8 +8,8 @@ use faer::sparse::linalg::cholesky::{
     CholeskySymbolicParams, SymmetricOrdering, factorize_symbolic_cholesky,
 };
 
-use crate::solver::method::fill::Fill;
-use crate::solver::system::Rows;
+use crate::direct::fill::Fill;
+use crate::sparse::system::Rows;
 
 /// A graph with more steps from its middle to its end is long: no iteration gets through it quickly.
 const STEPS_MAX: usize = 64;
@@ -144,8 +144,8 @@ impl Search {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::solver::gallery;
-    use crate::solver::system::{LinearSystem, MatrixArrays};
+    use crate::gallery;
+    use crate::sparse::system::{LinearSystem, MatrixArrays};
 
     #[test]
     fn grids_are_long_small_cubes_are_not_and_random_graphs_are_short() {

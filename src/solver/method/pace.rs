@@ -1,7 +1,7 @@
 //! How fast a method that was tried for its speed converges, and when its speed is not worth waiting for.
 
-use crate::solver::iterate::Problem;
-use crate::solver::outcome::Work;
+use crate::sparse::iterate::Problem;
+use crate::types::outcome::Work;
 
 /// Iterations that tell nothing: what changes quickly from place to place vanishes in them, whatever is slow.
 const FIRST: u64 = 4;
@@ -56,7 +56,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::solver::gallery;
+    use crate::gallery;
 
     /// The iteration before which a fall by `factor` each is objected to, of at most 200.
     fn objected(factor: f64, flops_max: f64) -> Option<u64> {

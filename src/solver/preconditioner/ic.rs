@@ -4,10 +4,10 @@
 //! A positive definite matrix can still meet a non-positive pivot. Then `A + α diag(A)` is factorised
 //! instead, with α from 10⁻³ upwards (Manteuffel 1980), and the preparation says so.
 
-use crate::solver::iterate::Problem;
-use crate::solver::options::PreconditionerName;
-use crate::solver::outcome::{Preparation, StopReason};
-use crate::solver::preconditioner::ilu::{self, IncompleteFactor, Pivots};
+use crate::preconditioner::ilu::{self, IncompleteFactor, Pivots};
+use crate::sparse::iterate::Problem;
+use crate::types::options::PreconditionerName;
+use crate::types::outcome::{Preparation, StopReason};
 
 /// Shifts that are tried in turn. With the last one every weakly dominant matrix is factorisable.
 const SHIFTS: [f64; 6] = [0.0, 1e-3, 1e-2, 1e-1, 1.0, 10.0];
@@ -17,7 +17,7 @@ const SHIFTS: [f64; 6] = [0.0, 1e-3, 1e-2, 1e-1, 1.0, 10.0];
 /// # Errors
 /// [`StopReason::Unsuited`] when even the largest shift leaves a non-positive pivot.
 pub(super) fn factor(problem: &Problem) -> Result<(IncompleteFactor, Preparation), StopReason> {
-    let mut work = crate::solver::outcome::Work::default();
+    let mut work = crate::types::outcome::Work::default();
     let mut evidence = String::new();
     for shift in SHIFTS {
         work += ilu::build_work(problem.rows);

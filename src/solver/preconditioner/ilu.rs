@@ -4,11 +4,11 @@
 
 use std::ops::Range;
 
-use crate::solver::iterate::Problem;
-use crate::solver::kernel::{self, Reach};
-use crate::solver::options::PreconditionerName;
-use crate::solver::outcome::{Preparation, StopReason, Work};
-use crate::solver::system::Rows;
+use crate::sparse::iterate::Problem;
+use crate::sparse::kernel::{self, Reach};
+use crate::sparse::system::Rows;
+use crate::types::options::PreconditionerName;
+use crate::types::outcome::{Preparation, StopReason, Work};
 
 /// A pivot below this fraction of its row's largest entry counts as vanished.
 const PIVOT_MIN: f64 = 1e-14;
@@ -360,9 +360,9 @@ impl Triangle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::solver::gallery;
-    use crate::solver::kernel::norm2;
-    use crate::solver::system::{LinearSystem, MatrixArrays};
+    use crate::gallery;
+    use crate::sparse::kernel::norm2;
+    use crate::sparse::system::{LinearSystem, MatrixArrays};
 
     /// A pattern on which nothing is left out makes the incomplete factors exact.
     fn check_exact(n: usize, has_entry: impl Fn(usize, usize) -> bool) {

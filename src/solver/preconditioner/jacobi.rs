@@ -1,8 +1,7 @@
 //! The diagonal as a preconditioner, and as what `jacobi` and `gauss_seidel` divide by.
 
-use crate::solver::huge_pages;
-use crate::solver::kernel;
-use crate::solver::system::Rows;
+use crate::sparse::system::Rows;
+use crate::sparse::{huge_pages, kernel};
 
 /// `1 / aᵢᵢ` for every row; the diagonal must be free of zeros.
 pub(crate) fn inverse_diagonal(rows: Rows) -> Vec<f64> {
@@ -76,7 +75,7 @@ pub(super) fn apply(inverse: &[f64], r: &[f64], z: &mut [f64]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::solver::gallery;
+    use crate::gallery;
 
     #[test]
     fn few_changes_and_more_than_are_told_apart_lead_to_the_inverse_of_the_diagonal() {

@@ -1,16 +1,17 @@
 //! Preconditioners: cheap approximations `M` of `A` whose inverse is applied to a residual. Owns the
 //! choice between them; which one suits a system is decided in `method::hybrid`.
 
+pub mod amg;
 mod ic;
 mod ilu;
 mod jacobi;
 mod multigrid;
 
-use crate::solver::amg::{Hierarchy, Symmetry};
-use crate::solver::iterate::{Advance, Problem};
-use crate::solver::options::{MethodName, PreconditionerName};
-use crate::solver::outcome::{Preparation, StopReason, Work};
-use crate::solver::system::Rows;
+use crate::preconditioner::amg::{Hierarchy, Symmetry};
+use crate::sparse::iterate::{Advance, Problem};
+use crate::sparse::system::Rows;
+use crate::types::options::{MethodName, PreconditionerName};
+use crate::types::outcome::{Preparation, StopReason, Work};
 
 pub(crate) use ilu::IncompleteFactor;
 pub(crate) use jacobi::{Diagonals, follow_diagonal, inverse_diagonal};

@@ -1,10 +1,10 @@
 //! A cycle of algebraic multigrid as a preconditioner. Owns what its refusals mean to a solve; set-up and
 //! cycle are `amg`'s.
 
-use crate::solver::amg::{AmgRefusal, Hierarchy, Symmetry};
-use crate::solver::iterate::{Advance, Problem};
-use crate::solver::options::{MethodName, PreconditionerName};
-use crate::solver::outcome::{Preparation, StopReason};
+use crate::preconditioner::amg::{AmgRefusal, Hierarchy, Symmetry};
+use crate::sparse::iterate::{Advance, Problem};
+use crate::types::options::{MethodName, PreconditionerName};
+use crate::types::outcome::{Preparation, StopReason};
 
 /// Sets the levels up within what `vectors_bytes` leave of the memory.
 ///

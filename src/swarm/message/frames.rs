@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use weir_solver::Accuracy;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::protocol::frame::{
@@ -13,7 +14,6 @@ use crate::protocol::frame::{
 };
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::verification::VerificationResult;
-use crate::solver::accuracy::Accuracy;
 
 pub fn serialize<S: Serializer>(frames: &[Arc<Frame>], out: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]

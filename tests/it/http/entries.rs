@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use weir::http::server::HttpConfig;
 use weir::protocol::request_text::json_request;
-use weir::solver::gallery;
-use weir::solver::system::{LinearSystem, Rows};
+use weir_solver::advanced::{LinearSystem, Rows};
+use weir_solver::gallery;
 
 use crate::http::client::post_json;
 use crate::http::curl::curl;

@@ -14,8 +14,8 @@ use weir::ids::SessionId;
 use weir::protocol::request_text::json_request;
 use weir::runtime::storage::folder::FolderStorage;
 use weir::runtime::storage::{Storage, StorageWrite};
-use weir::solver::gallery;
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
 
 use crate::http::client::{get, post_json, request, try_post_json};
 use crate::http::process::Process;

@@ -1,7 +1,7 @@
 //! How `x` of a session may be drawn, and the systems to begin with.
 
 use serde_json::{Value, json};
-use weir::solver::gallery;
+use weir_solver::gallery;
 
 use crate::http::client::{get, post_json};
 use crate::http::server::TestServer;

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir::solver::gallery;
+use weir_solver::gallery;
 
 use crate::http::client::{Response, get, post_json, request};
 use crate::http::owner::without_durability;

@@ -1,8 +1,8 @@
 //! Requests for systems of a known kind.
 
 use serde_json::{Value, json};
-use weir::solver::gallery;
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
 
 /// The request to solve `-Δu = 1` on a square grid, `side` by `side`.
 pub fn poisson(side: usize, method: &str, options: Value) -> String {
@@ -32,7 +32,7 @@ pub fn endless(side: usize) -> String {
     poisson(side, "jacobi", options)
 }
 
-fn triplets(matrix: &weir::solver::system::CsrMatrix) -> (Vec<u32>, Vec<u32>, Vec<f64>) {
+fn triplets(matrix: &weir_solver::CsrMatrix) -> (Vec<u32>, Vec<u32>, Vec<f64>) {
     let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
     for (row, entries) in matrix.outer_iterator().enumerate() {
         for (col, &value) in entries.iter() {

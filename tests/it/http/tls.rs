@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 use weir::http::server::HttpConfig;
 use weir::http::transport::tls::Tls;
 use weir::runtime::config::NodeConfig;
-use weir::solver::gallery::poisson_2d;
+use weir_solver::gallery::poisson_2d;
 
 use crate::http::browser::{browse, check_restart};
 use crate::http::client::{get, post_json};

@@ -1,8 +1,6 @@
 //! Live systems of which nothing is proven: whatever method keeps them, each state says how far off it is.
 
-use weir::solver::accuracy::BoundKind;
-use weir::solver::live::{Change, CostDelta};
-use weir::solver::options::{MethodName, SolveOptions};
+use weir_solver::{BoundKind, Change, CostDelta, MethodName, SolveOptions};
 
 use super::live::{self, live_solve, rest};
 use super::{connect, largest};

@@ -8,11 +8,9 @@ use weir::runtime::moment::Moment;
 use weir::runtime::stopwatch::{Stopwatch, WorkCost};
 use weir::session::solve::live::{Accepted, LiveSolve, Worked};
 use weir::session::solve::{CostVerdict, FinishedSetUp, SourcedDelta};
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::live::{Change, CostDelta};
-use weir::solver::options::SolveOptions;
-use weir::solver::outcome::{Outcome, Step};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, Outcome, Step};
+use weir_solver::{Change, CostDelta, SolveOptions};
 
 use super::{assert_solved, connect, largest, solve};
 use crate::support::{Dense, Draws, system_of};
@@ -152,7 +150,7 @@ fn compare(live: &mut LiveSolve, a: &Dense, b: &[f64], what: &str) -> (bool, boo
     let new = solve(system_of(a, b.to_vec()), SolveOptions::default());
     let is_solved = matches!(new.outcome, Outcome::Converged { .. });
     assert_eq!(live.engine().is_settled(), is_solved, "{what}, {:?}", new.outcome);
-    let known = |parts: &[weir::solver::undetermined::Undetermined]| {
+    let known = |parts: &[weir_solver::Undetermined]| {
         let parts = parts.iter();
         let parts =
             parts.map(|part| (part.freedom, part.unknowns.clone(), (part.excess * 1e6).round()));

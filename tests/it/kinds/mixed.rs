@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::options::SolveOptions;
-use weir::solver::outcome::{Outcome, Step};
+use weir_solver::SolveOptions;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Engine, Outcome, Step};
 
 use super::{connect, solve};
 use crate::support::{Dense, Draws, system_of};

@@ -8,10 +8,10 @@ use weir::ids::{SessionId, SystemVersion};
 use weir::protocol::certificate::{Signed, Stance, Statement, matrix_digest, vector_digest};
 use weir::protocol::keys::{Hex, SigningKey};
 use weir::protocol::validators::Validators;
-use weir::solver::live::{Change, CostDelta};
-use weir::solver::system::{LinearSystem, MatrixArrays};
 use weir::swarm::duty::{Declined, Duty, Proposal, Testimony, Updates};
 use weir::swarm::message::{Answer, Task};
+use weir_solver::advanced::{LinearSystem, MatrixArrays};
+use weir_solver::{Change, CostDelta};
 
 use super::{Link, Pair};
 use crate::http::client::get;

@@ -1,7 +1,7 @@
 //! A matrix that has lost what the method relies on is analysed apart from the engine, which goes on: what
 //! changes meanwhile counts, and nobody works who has lost his ground.
 
-use weir::solver::live::SetUpJob;
+use weir_solver::advanced::SetUpJob;
 
 use super::*;
 

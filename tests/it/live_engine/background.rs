@@ -1,7 +1,7 @@
 //! Set-ups that are made apart from their engine while costs change: whatever has changed by the time they
 //! come home, what is settled solves the system as it stands, and no bound is violated.
 
-use weir::solver::live::{SetUp, SetUpJob};
+use weir_solver::advanced::{SetUp, SetUpJob};
 
 use super::*;
 

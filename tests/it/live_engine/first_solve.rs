@@ -1,7 +1,7 @@
 //! The set-ups of a first solve, made apart from it: without changes it comes to what it would have come to
 //! by itself, to the bit; with changes on the way a live engine takes it over and they are worked in.
 
-use weir::solver::live::{SetUp, SetUpJob};
+use weir_solver::advanced::{SetUp, SetUpJob};
 
 use super::*;
 
@@ -111,7 +111,7 @@ fn a_first_set_up_that_is_lost_is_made_where_the_solve_is() {
     while !matches!(engine.step(), Step::Finished(_)) {
         assert!(!engine.can_detach());
     }
-    assert!(matches!(engine.outcome(), Some(weir::solver::outcome::Outcome::Converged { .. })));
+    assert!(matches!(engine.outcome(), Some(weir_solver::advanced::Outcome::Converged { .. })));
 }
 
 /// What is home when the solve is told to begin anew was made for another method.
@@ -120,9 +120,9 @@ fn a_set_up_for_a_method_that_was_corrected_away_is_dropped() {
     let (_, system, options) = cases().swap_remove(2);
     let mut engine = opened(system, options);
     let made: SetUp = SetUpJob::of_solve(&mut engine, 0).unwrap().run();
-    let corrected = engine.correct(weir::solver::correction::Correction::OtherMethod).unwrap();
+    let corrected = engine.correct(weir_solver::advanced::Correction::OtherMethod).unwrap();
     assert!(engine.waits_for_set_up(), "it is still out");
     made.bring_home(&mut engine);
     assert!(solve_apart(&mut engine) > 0, "{} is set up for itself", corrected.method);
-    assert!(matches!(engine.outcome(), Some(weir::solver::outcome::Outcome::Converged { .. })));
+    assert!(matches!(engine.outcome(), Some(weir_solver::advanced::Outcome::Converged { .. })));
 }

@@ -2,15 +2,14 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use weir::solver::gallery;
-use weir::solver::gallery::draws::{below, signed, uniform};
-use weir::solver::options::SolveOptions;
-use weir::solver::proof::entry::{
+use weir_solver::advanced::draws::{below, signed, uniform};
+use weir_solver::advanced::entries::{
     Accuracy, EntryEnd, EntryEstimate, EntryFault, EntryQuery, Known, Patience, PushSpace, Stored,
     bidirectional, push,
 };
-use weir::solver::proof::{ErrorBound, SearchLimits, Witness, find};
-use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir_solver::advanced::{LinearSystem, MatrixArrays};
+use weir_solver::bounds::{ErrorBound, SearchLimits, Witness, find};
+use weir_solver::{SolveOptions, gallery};
 
 use super::exact;
 use crate::support::solve;

@@ -2,12 +2,9 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use weir::solver::accuracy::BoundKind;
-use weir::solver::gallery;
-use weir::solver::gallery::draws::{below, signed, uniform};
-use weir::solver::live::{Change, CostDelta, EngineName, LiveEngine};
-use weir::solver::options::{MethodName, SolveOptions};
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::draws::{below, signed, uniform};
+use weir_solver::advanced::{EngineName, LinearSystem, LiveEngine};
+use weir_solver::{BoundKind, Change, CostDelta, MethodName, SolveOptions, gallery};
 
 use super::grid;
 use super::live::{live_by, settle};

@@ -4,17 +4,14 @@ use std::cell::Cell;
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::gallery::draws::{below, uniform};
-use weir::solver::options::{MethodName, SolveOptions};
-use weir::solver::outcome::{Outcome, Step};
-use weir::solver::proof::entry::{
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::draws::{below, uniform};
+use weir_solver::advanced::entries::{
     Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryFault, EntryMethod, Inquiry, InquiryFault,
     InquiryOptions, Patience,
 };
-use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, Outcome, Step};
+use weir_solver::{MethodName, SolveOptions, gallery};
 
 use super::{exact, grid};
 use crate::support::{Dense, dense_solution, solve, system_of};

@@ -4,17 +4,14 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use weir::policy::planning::Governor;
-use weir::solver::analysis::Analysis;
-use weir::solver::engine::Engine;
-use weir::solver::gallery;
-use weir::solver::gallery::draws::{below, signed, uniform};
-use weir::solver::live::{Change, CostDelta, EngineName, LiveEngine, PUSH_ENTRIES_MAX};
-use weir::solver::options::{MethodName, SolveOptions};
-use weir::solver::outcome::Step;
-use weir::solver::proof::entry::{
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::draws::{below, signed, uniform};
+use weir_solver::advanced::entries::{
     Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, InquiryOptions, Patience,
 };
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::{Engine, EngineName, LinearSystem, LiveEngine, Step};
+use weir_solver::live::PUSH_ENTRIES_MAX;
+use weir_solver::{Change, CostDelta, MethodName, SolveOptions, gallery};
 
 use super::{exact, grid};
 use crate::support::{solve, system_of};

@@ -8,7 +8,7 @@ mod live;
 mod residuals;
 mod storm;
 
-use weir::solver::proof::{SearchLimits, WitnessFault, find};
+use weir_solver::bounds::{SearchLimits, WitnessFault, find};
 
 use crate::support::grid;
 

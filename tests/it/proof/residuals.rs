@@ -2,8 +2,7 @@
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir::solver::replica::Replica;
-use weir::solver::system::{LinearSystem, MatrixArrays};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, Replica};
 
 use super::exact::Exact;
 

@@ -3,9 +3,9 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use weir::solver::gallery::draws::{below, signed, uniform};
-use weir::solver::proof::{ErrorBound, SearchLimits, Witness, find};
-use weir::solver::system::{LinearSystem, MatrixArrays, Rows};
+use weir_solver::advanced::draws::{below, signed, uniform};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, Rows};
+use weir_solver::bounds::{ErrorBound, SearchLimits, Witness, find};
 
 use super::exact::{self, Exact};
 

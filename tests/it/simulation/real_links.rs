@@ -15,9 +15,8 @@ use weir::runtime::links::tls::TlsLinks;
 use weir::runtime::storage::redis::{Member, RedisStorage};
 use weir::simulation::scenario::Scenario;
 use weir::simulation::world;
-use weir::solver::gallery;
-use weir::solver::options::MethodName;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_solver::{MethodName, gallery};
 
 use super::HEARTBEATS;
 use crate::live_sessions::{accepted, cost, live_session};

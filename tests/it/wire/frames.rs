@@ -22,15 +22,12 @@ use weir::protocol::stream_format::StreamFormat;
 use weir::protocol::timestamp::Timestamp;
 use weir::protocol::verification::VerificationResult;
 use weir::protocol::warning::Warning;
-use weir::solver::accuracy::{Accuracy, BoundKind, StatedBound};
-use weir::solver::analysis::Analysis;
-use weir::solver::correction::Correction;
-use weir::solver::live::EngineName;
-use weir::solver::options::{MethodName, PreconditionerName};
-use weir::solver::probe::Probed;
-use weir::solver::system::{LinearSystem, MatrixArrays};
-use weir::solver::undetermined::{Freedom, Undetermined};
 use weir::swarm::message::{Answer, CallId, Message};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Correction, EngineName, LinearSystem, MatrixArrays, Probed};
+use weir_solver::{
+    Accuracy, BoundKind, Freedom, MethodName, PreconditionerName, StatedBound, Undetermined,
+};
 
 use crate::http::contract::check_frame;
 

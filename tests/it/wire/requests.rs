@@ -4,10 +4,8 @@ use proptest::prelude::*;
 use weir::protocol::problem::{Problem, ProblemKind};
 use weir::protocol::solve::SolveRequest;
 use weir::session::opening::PreparedSession;
-use weir::solver::engine::Engine;
-use weir::solver::options::{MethodName, PreconditionerName};
-use weir::solver::outcome::{Outcome, Step};
-use weir::solver::system::MatrixArrays;
+use weir_solver::advanced::{Engine, MatrixArrays, Outcome, Step};
+use weir_solver::{MethodName, PreconditionerName};
 
 /// The plan's example 9.1, word for word.
 const PLAN_9_1: &str = r#"{

@@ -10,15 +10,15 @@
 
 use super::LiveEngine;
 use super::estimate::NormEstimate;
-use super::report::Settlement;
-use crate::solver::accuracy::{Accuracy, BoundKind, StatedBound};
-use crate::solver::analysis::Analysis;
-use crate::solver::engine::Engine;
-use crate::solver::kernel;
-use crate::solver::options::SolveOptions;
-use crate::solver::outcome::{Outcome, Preparation, Refusal, Step, StopReason, Work};
-use crate::solver::system::LinearSystem;
-use crate::solver::undetermined::Undetermined;
+use crate::analysis::Analysis;
+use crate::cold::Engine;
+use crate::live::report::Settlement;
+use crate::sparse::kernel;
+use crate::sparse::system::LinearSystem;
+use crate::types::accuracy::{Accuracy, BoundKind, StatedBound};
+use crate::types::options::SolveOptions;
+use crate::types::outcome::{Outcome, Preparation, Refusal, Step, StopReason, Work};
+use crate::types::undetermined::Undetermined;
 
 /// The range of tolerances for a correction solve. Below it, the correction has a rounding floor of its own.
 const CORRECTION_TOLERANCES: (f64, f64) = (1e-12, 1e-2);

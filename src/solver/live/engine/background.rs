@@ -2,11 +2,11 @@
 //! a record of it: engines are told what is [pending](Pending), and get what has changed since when it comes home.
 
 use super::LiveEngine;
-use super::path::Path;
-use super::report::{EngineName, LiveEnd, LiveWork};
-use super::set_up::{Parts, Pending, SetUp, SetUpJob, SetUpKind, Task};
-use super::since::Since;
-use crate::solver::outcome::Work;
+use super::set_up::{Parts, Pending, SetUp, SetUpJob, Task};
+use crate::live::report::{EngineName, LiveEnd, LiveWork, SetUpKind};
+use crate::live::system::since::Since;
+use crate::live::update::Path;
+use crate::types::outcome::Work;
 
 impl LiveEngine {
     /// Whether the set-up that an engine [offers](Self::offers) can be made apart from it. Not while one

@@ -1,7 +1,7 @@
 //! The estimate that stands where nothing is proven: `‖A⁻¹‖` by how far each `x` went to change its residual.
 //! It costs a pass over `x`, whoever works.
 
-use crate::solver::live::state::EntryChange;
+use crate::live::system::EntryChange;
 
 /// Errors are stated this many times larger than the estimate tells: the last residual may hold more of what
 /// `A⁻¹` enlarges than those before it did.

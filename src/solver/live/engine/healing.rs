@@ -1,19 +1,19 @@
 //! A live system that has gone astray, because its memory was altered or what was derived from it no longer
 //! fits: how far the residual kept was off, and what is done about it.
 
-use crate::solver::correction::{Corrected, Correction, Remedies};
-use crate::solver::engine::Selection;
-use crate::solver::live::engine::LiveEngine;
-use crate::solver::live::engine::path::Path;
-use crate::solver::live::engine::set_up::SetUpKind;
-use crate::solver::memory_fault::MemoryFault;
-use crate::solver::outcome::StopReason;
+use crate::cold::Selection;
+use crate::live::engine::LiveEngine;
+use crate::live::report::SetUpKind;
+use crate::live::update::Path;
+use crate::types::correction::{Corrected, Correction, Remedies};
+use crate::types::memory_fault::MemoryFault;
+use crate::types::outcome::StopReason;
 
 /// A residual that is off by less, in parts of the threshold, is not looked into.
 const GAP_NOTED: f64 = 0.05;
 
 /// What two measurements can differ by, in parts of what rounding can have done to one: see
-/// [`LiveSystem::probe`](crate::solver::live::LiveSystem::probe).
+/// [`LiveSystem::probe`](crate::live::LiveSystem::probe).
 const SLACKS: f64 = 4.0;
 
 impl LiveEngine {

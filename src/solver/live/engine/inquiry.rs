@@ -2,14 +2,14 @@
 //! pushes on the present residual, then a solve with the factor that the session holds. Nothing of the
 //! state is changed, so that asking costs only what is read.
 
-use crate::solver::live::engine::LiveEngine;
-use crate::solver::live::state::LiveSystem;
-use crate::solver::outcome::Work;
-use crate::solver::proof::Residual;
-use crate::solver::proof::entry::{
+use crate::bounds::Residual;
+use crate::entries::{
     BoundKind, EntryAnswer, EntryEnd, EntryEstimate, EntryMethod, EntryQuery, EntrySource,
     InquiryOptions, Patience, PushSpace, bidirectional, corrected, push,
 };
+use crate::live::engine::LiveEngine;
+use crate::live::system::LiveSystem;
+use crate::types::outcome::Work;
 
 /// Entries that the pushes of one inquiry may read, about 5 ms. Who wants more has the session settle the
 /// whole system.

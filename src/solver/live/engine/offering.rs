@@ -1,11 +1,11 @@
 //! Who may work on a live system, and what that is foreseen to take. An engine whose set-up is made in the
 //! background offers what it can do without it, or nothing.
 
-use super::report::{EngineName, Offer};
-use super::set_up::SetUpKind;
-use super::{LiveEngine, relaxation};
-use crate::solver::options::MethodName;
-use crate::solver::outcome::Work;
+use super::LiveEngine;
+use crate::live::relax;
+use crate::live::report::{EngineName, Offer, SetUpKind};
+use crate::types::options::MethodName;
+use crate::types::outcome::Work;
 
 /// What the rows that are to be relaxed tell of the work ahead, from some of them.
 #[derive(Debug, Clone, Copy)]
@@ -116,8 +116,8 @@ impl LiveEngine {
     fn look(&self) -> Look {
         let known = self.look_of_run.filter(|_| self.iteration.is_running());
         known.unwrap_or_else(|| Look {
-            relaxation: relaxation::predicted(&self.live, self.tolerance.row_threshold()),
-            relaxation_step: relaxation::step_work(&self.live, &self.tolerance),
+            relaxation: relax::predicted(&self.live, self.tolerance.row_threshold()),
+            relaxation_step: relax::step_work(&self.live, &self.tolerance),
             norm: self.live.active_norm_about(),
         })
     }

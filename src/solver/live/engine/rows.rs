@@ -2,10 +2,9 @@
 //! unknowns. Followed with every change, in the entries of the rows that changed.
 
 use super::LiveEngine;
-use crate::solver::floating;
-use crate::solver::live::matrix::LiveMatrix;
-use crate::solver::live::state::{Applied, EntryChange};
-use crate::solver::solved;
+use crate::live::system::matrix::LiveMatrix;
+use crate::live::system::{Applied, EntryChange};
+use crate::sparse::{floating, solved};
 
 /// Unknowns up to which a new solve takes next to nothing.
 const SOLVED_AT_ONCE: usize = 200;
@@ -111,7 +110,7 @@ impl LiveEngine {
 
     fn something_floats(&self) -> bool {
         let matrix = self.live.matrix().to_matrix();
-        let rows = crate::solver::system::Rows::of(&matrix);
+        let rows = crate::sparse::system::Rows::of(&matrix);
         let is_empty = |row: usize| rows.row(row).1.iter().all(|value| *value == 0.0);
         (0..rows.count()).any(is_empty) || !floating::parts(rows, false).is_empty()
     }

@@ -5,28 +5,16 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use super::iteration::{AnalysisParts, AnalysisTask};
-use super::path::{PathParts, PathTask};
-use super::report::EngineName;
-use super::since::Since;
-use super::witness::{Searched, WitnessTask};
-use crate::solver::engine::Engine;
-use crate::solver::method::apart::{MethodParts, MethodTask};
-use crate::solver::outcome::{Preparation, Step, Work};
-use crate::solver::snapshot::Snapshot;
-use crate::solver::updatable_factor::PathRefusal;
-
-/// What is set up apart.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SetUpKind {
-    /// The method in force, or one that is to take its place.
-    Method,
-    /// The choice of a method.
-    Analysis,
-    Path,
-    /// The proof that relaxation needs.
-    Witness,
-}
+use crate::cold::Engine;
+use crate::direct::updatable::PathRefusal;
+use crate::live::proof::witness::{Searched, WitnessTask};
+use crate::live::report::{EngineName, SetUpKind};
+use crate::live::system::since::Since;
+use crate::live::update::{PathParts, PathTask};
+use crate::live::warm::{AnalysisParts, AnalysisTask};
+use crate::method::apart::{MethodParts, MethodTask};
+use crate::method::snapshot::Snapshot;
+use crate::types::outcome::{Preparation, Step, Work};
 
 /// The one set-up of a live system that is being made apart, and what has changed since its snapshot.
 #[derive(Debug)]

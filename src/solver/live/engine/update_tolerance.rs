@@ -12,11 +12,11 @@
 use std::collections::BTreeMap;
 
 use super::LiveEngine;
-use super::path::Path;
-use crate::solver::analysis::Analysis;
-use crate::solver::live::state::Applied;
-use crate::solver::system::Rows;
-use crate::solver::{floating, solved};
+use crate::analysis::Analysis;
+use crate::live::system::Applied;
+use crate::live::update::Path;
+use crate::sparse::system::Rows;
+use crate::sparse::{floating, solved};
 
 /// The norm of a residual can be driven down to this many times its rounding error.
 const NORM_ROOM: f64 = 8.0;

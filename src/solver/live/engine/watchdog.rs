@@ -4,7 +4,7 @@
 //! solved from scratch. That solve always terminates, and its outcome is final for the version.
 
 use super::LiveEngine;
-use super::report::{LiveEnd, LiveWork};
+use crate::live::report::{LiveEnd, LiveWork};
 
 /// The length of a window, in passes over the system.
 const WINDOW_PASSES: u64 = 2_000;

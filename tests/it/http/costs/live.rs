@@ -1,8 +1,8 @@
 //! Changes that live sessions work in, judged by solving the changed system by other means.
 
 use serde_json::{Value, json};
-use weir::solver::gallery;
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
 
 use super::{curl, pointers, refused};
 use crate::http::client::{get, post_json, request};

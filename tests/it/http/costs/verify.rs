@@ -114,7 +114,7 @@ fn a_session_can_be_checked_for_as_long_as_its_solution_can_be_read() {
 fn a_solve_that_is_on_its_way_is_checked_without_being_disturbed() {
     let server = TestServer::start();
     let options = json!({"method": "jacobi", "tolerance": 1e-10, "max_iterations": 1_000_000_000});
-    let slow = weir::solver::gallery::poisson_2d(120, 3).unwrap();
+    let slow = weir_solver::gallery::poisson_2d(120, 3).unwrap();
     let session = open_with(&server, &slow, options);
     let early = verify(server.address, &session, json!({"exhaustive": true}));
     let late = verify(server.address, &session, json!({"rows": [0, 14_399]}));

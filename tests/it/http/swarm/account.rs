@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
 
 /// An update that adds a whole number to an entry of `b`. Amounts are drawn, so that one hardly stands in for another.
 #[derive(Debug, Clone, Copy)]

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use weir::solver::gallery;
-use weir::solver::system::LinearSystem;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::gallery;
 
 use crate::http::client::{get, request};
 use crate::http::keeping::{ORDER, opening};

@@ -1,0 +1,274 @@
+//! A resistor network as a table of its edges (CSV), and the system for the potentials of its nodes: the currents that
+//! leave a node through its resistors are what is fed into it.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
+use std::path::Path;
+
+use csv::{ReaderBuilder, StringRecord, Trim};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemFault};
+
+/// The columns of a table, each by any of its names.
+const BEGINNINGS: [&str; 2] = ["from", "from_bus"];
+const ENDS: [&str; 2] = ["to", "to_bus"];
+const RESISTANCES: [&str; 5] = ["ohm", "ohms", "resistance", "x", "reactance"];
+const CONDUCTANCES: [&str; 3] = ["siemens", "conductance", "weight"];
+
+/// Why a table makes no network. Lines count from 1.
+#[derive(Debug, thiserror::Error)]
+pub enum EdgeTableError {
+    #[error("{0}")]
+    Unreadable(#[from] csv::Error),
+    #[error(
+        "the first line must name the columns `from`, `to` and `ohm` (or `siemens`), found `{found}`"
+    )]
+    Columns { found: String },
+    #[error("line {line}: expected {expected}, found `{found}`")]
+    Value { line: u64, expected: &'static str, found: String },
+    #[error("there is no node `{name}`{}", suggested(.like.as_deref()))]
+    NoSuchNode { name: String, like: Option<String> },
+    #[error("node `{name}` is grounded: what is fed into it goes straight to ground")]
+    FedIntoGround { name: String },
+    #[error("every node is grounded, so nothing is left to solve")]
+    AllGrounded,
+    #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
+    NotASystem(Vec<SystemFault>),
+}
+
+fn suggested(like: Option<&str>) -> String {
+    like.map(|like| format!("; did you mean `{like}`?")).unwrap_or_default()
+}
+
+/// The nodes of a network in the order in which the table names them.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct EdgeTable {
+    pub nodes: Vec<String>,
+    /// Two nodes and the conductance between them, in siemens.
+    edges: Vec<(u32, u32, f64)>,
+}
+
+/// What a current of so many amperes is fed into.
+pub type Injection = (String, f64);
+
+/// The system of a network, whose unknowns are the nodes that are not grounded.
+#[derive(Debug)]
+pub struct NodeSystem {
+    pub system: LinearSystem,
+    /// The unknown of each node; none for a grounded one.
+    pub unknowns: Vec<Option<u32>>,
+}
+
+impl EdgeTable {
+    /// Reads a file whose first line names its columns. O(edges · log nodes).
+    ///
+    /// # Errors
+    /// The first thing wrong, with its line.
+    pub fn open(path: &Path) -> Result<Self, EdgeTableError> {
+        Self::read(File::open(path).map_err(csv::Error::from)?)
+    }
+
+    /// As [`open`](Self::open), from any reader.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read(input: impl Read) -> Result<Self, EdgeTableError> {
+        let mut input = BufReader::new(input);
+        let start = input.fill_buf().map_err(csv::Error::from)?;
+        let first_line = start.split(|&byte| byte == b'\n').next().unwrap_or_default();
+        // Where numbers are written with a comma, columns are parted by semicolons.
+        let delimiter = if first_line.contains(&b';') { b';' } else { b',' };
+        let mut reader = ReaderBuilder::new();
+        let mut reader = reader.trim(Trim::All).delimiter(delimiter).from_reader(input);
+        let columns = Columns::find(reader.headers()?)?;
+        let mut table = Self::default();
+        let mut places = BTreeMap::<String, u32>::new();
+        for record in reader.records() {
+            let record = record?;
+            let line = record.position().map_or(0, csv::Position::line);
+            if columns.ends.iter().any(|&end| record.get(end).is_none_or(str::is_empty)) {
+                let found = record.iter().collect::<Vec<_>>().join(",");
+                return Err(EdgeTableError::Value {
+                    line,
+                    expected: "the names of two nodes",
+                    found,
+                });
+            }
+            let ends = columns.ends.map(|column| {
+                let name = record.get(column).unwrap_or_default();
+                if let Some(&place) = places.get(name) {
+                    return place;
+                }
+                let place = table.nodes.len() as u32;
+                table.nodes.push(name.to_owned());
+                places.insert(name.to_owned(), place);
+                place
+            });
+            let conductance = columns.conductance(&record, line)?;
+            table.edges.push((ends[0], ends[1], conductance));
+        }
+        Ok(table)
+    }
+
+    /// Holds the nodes `grounds` at 0 and feeds currents into others. Without a ground any constant may be added to all
+    /// potentials. O(edges).
+    ///
+    /// # Errors
+    /// A name that no edge has, or a system that cannot be solved by anybody.
+    pub fn system(
+        &self,
+        grounds: &[String],
+        injections: &[Injection],
+    ) -> Result<NodeSystem, EdgeTableError> {
+        let mut is_grounded = vec![false; self.nodes.len()];
+        for name in grounds {
+            is_grounded[self.place_of(name)?] = true;
+        }
+        let mut order = 0;
+        let unknowns = is_grounded.iter().map(|&is_grounded| {
+            (!is_grounded).then(|| {
+                order += 1;
+                order - 1
+            })
+        });
+        let unknowns: Vec<Option<u32>> = unknowns.collect();
+        if order == 0 {
+            return Err(EdgeTableError::AllGrounded);
+        }
+        let mut rhs = vec![0.0; order as usize];
+        for (name, current) in injections {
+            let Some(unknown) = unknowns[self.place_of(name)?] else {
+                return Err(EdgeTableError::FedIntoGround { name: name.clone() });
+            };
+            rhs[unknown as usize] += current;
+        }
+        let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
+        let mut add = |row: Option<u32>, col: Option<u32>, value| {
+            if let (Some(row), Some(col)) = (row, col) {
+                row_indices.push(row);
+                col_indices.push(col);
+                values.push(value);
+            }
+        };
+        for &(from, to, conductance) in self.edges.iter().filter(|(from, to, _)| from != to) {
+            let (from, to) = (unknowns[from as usize], unknowns[to as usize]);
+            add(from, from, conductance);
+            add(to, to, conductance);
+            add(from, to, -conductance);
+            add(to, from, -conductance);
+        }
+        let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
+        let system = LinearSystem::assemble(order as usize, order as usize, arrays, rhs)
+            .map_err(EdgeTableError::NotASystem)?;
+        Ok(NodeSystem { system, unknowns })
+    }
+
+    /// What is fed into each unknown node beyond what leaves it along its edges, at these potentials. From differences of
+    /// potentials, so that a small conductance counts beside a large one, which it does not in the matrix.
+    pub fn surplus(&self, unknowns: &[Option<u32>], fed: &[f64], x: &[f64]) -> Vec<f64> {
+        let mut surplus = fed.to_vec();
+        let potential = |unknown: Option<u32>| unknown.map_or(0.0, |unknown| x[unknown as usize]);
+        for &(from, to, conductance) in &self.edges {
+            let ends = [from, to].map(|node| unknowns[node as usize]);
+            let current = conductance * (potential(ends[0]) - potential(ends[1]));
+            for (end, leaving) in ends.into_iter().zip([current, -current]) {
+                end.into_iter().for_each(|unknown| surplus[unknown as usize] -= leaving);
+            }
+        }
+        surplus
+    }
+
+    /// Whether conductances differ so much that sums of them lose digits that count.
+    pub fn is_uneven(&self) -> bool {
+        let conductances = self.edges.iter().map(|edge| edge.2).filter(|&value| value > 0.0);
+        let (smallest, largest) = conductances
+            .fold((f64::INFINITY, 0.0_f64), |(low, high), value| (low.min(value), high.max(value)));
+        largest > 1e5 * smallest
+    }
+
+    fn place_of(&self, name: &str) -> Result<usize, EdgeTableError> {
+        self.nodes.iter().position(|node| node == name).ok_or_else(|| {
+            let likeness = |node: &&String| (1e3 * strsim::jaro_winkler(node, name)) as u32;
+            let like = self.nodes.iter().max_by_key(likeness).filter(|node| likeness(node) > 800);
+            EdgeTableError::NoSuchNode { name: name.to_owned(), like: like.cloned() }
+        })
+    }
+}
+
+/// Where the columns of a table stand.
+struct Columns {
+    ends: [usize; 2],
+    value: usize,
+    is_resistance: bool,
+}
+
+impl Columns {
+    fn find(names: &StringRecord) -> Result<Self, EdgeTableError> {
+        let place = |wanted: &[&str]| {
+            names.iter().position(|name| wanted.iter().any(|one| one.eq_ignore_ascii_case(name)))
+        };
+        let (resistance, conductance) = (place(&RESISTANCES), place(&CONDUCTANCES));
+        match (place(&BEGINNINGS), place(&ENDS), resistance.or(conductance)) {
+            (Some(from), Some(to), Some(value)) => {
+                Ok(Self { ends: [from, to], value, is_resistance: resistance.is_some() })
+            }
+            _ => {
+                let found: String = names.iter().collect::<Vec<_>>().join(",");
+                Err(EdgeTableError::Columns { found: found.chars().take(80).collect() })
+            }
+        }
+    }
+
+    fn conductance(&self, record: &StringRecord, line: u64) -> Result<f64, EdgeTableError> {
+        let text = record.get(self.value).unwrap_or_default();
+        let expected = match self.is_resistance {
+            true => "a resistance above 0; nodes without one between them are one node",
+            false => "a conductance of 0 or more",
+        };
+        let wrong = || EdgeTableError::Value { line, expected, found: text.to_owned() };
+        let value: f64 = text.replace(',', ".").parse().map_err(|_| wrong())?;
+        let conductance = if self.is_resistance { 1.0 / value } else { value };
+        let is_good =
+            conductance.is_finite() && conductance >= 0.0 && !(self.is_resistance && value <= 0.0);
+        is_good.then_some(conductance).ok_or_else(wrong)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn faults(table: &str, grounds: &[&str], fed: &[(&str, f64)]) -> String {
+        let grounds: Vec<String> = grounds.iter().map(|&name| name.to_owned()).collect();
+        let fed: Vec<Injection> =
+            fed.iter().map(|&(name, amount)| (name.to_owned(), amount)).collect();
+        let system =
+            EdgeTable::read(table.as_bytes()).and_then(|table| table.system(&grounds, &fed));
+        system.unwrap_err().to_string()
+    }
+
+    #[test]
+    fn what_is_wrong_is_named() {
+        for (table, grounds, fed, said) in [
+            ("a,b,3\n", &[][..], &[][..], "must name the columns"),
+            ("from,to,ohm\na,b,0\n", &[], &[], "line 2: expected a resistance above 0"),
+            ("from,to,ohm\na,b,1\nb,c,x\n", &[], &[], "line 3"),
+            ("from,to,ohm\nbattery,b,1\n", &["batery"], &[], "did you mean `battery`"),
+            ("from,to,ohm\na,b,1\n", &["a"], &[("a", 1.0)], "is grounded"),
+            ("from,to,ohm\na,b,1\n", &["a", "b"], &[], "every node"),
+            ("from,to,ohm\na,b\n", &[], &[], "record"),
+            ("from,to,ohm\na,,1\n", &[], &[], "line 2: expected the names of two nodes"),
+            ("from,to,ohm\n#1,0,2\n", &["#1", "0"], &[], "every node"),
+        ] {
+            let error = faults(table, grounds, fed);
+            assert!(error.contains(said), "{table:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn tables_of_spreadsheets_are_read() {
+        let english = EdgeTable::read(&b"from,to,ohm\na,b,0.5\n"[..]).unwrap();
+        let german = EdgeTable::read(&b"\xef\xbb\xbffrom_bus;to_bus;x\r\na;b;0,5\r\n"[..]).unwrap();
+        assert_eq!(english, german);
+    }
+}

@@ -1,0 +1,8 @@
+//! Readers and writers for sparse systems: Matrix Market, Harwell-Boeing, NumPy, and CSV tables of edges.
+//!
+//! [`matrix_file`] detects the format of a matrix or vector from its first bytes.
+
+pub mod edge_table;
+pub mod matrix_file;
+pub mod matrix_market;
+pub mod numpy;

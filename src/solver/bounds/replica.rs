@@ -1,0 +1,162 @@
+//! A copy of `A` and `b` that follows accepted changes, and judges an `x` that was found elsewhere. It solves nothing,
+//! and shares no state with the engine whose results it checks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::sparse::kernel::error_free::subtract_products;
+use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::types::update::{CostDelta, EditFault, EntryPlace};
+
+/// Bytes of an entry that is not in the compressed rows yet.
+const ADDED_BYTES: u64 = 48;
+
+/// `A` (n by n) and `b`. A clone shares both until one of the two changes them.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Replica {
+    matrix: Arc<CsrMatrix>,
+    /// Entries for which `matrix` has no place.
+    added: BTreeMap<(usize, u32), f64>,
+    rhs: Arc<Vec<f64>>,
+}
+
+/// Upper bounds that hold with all rounding counted; infinite where a number overflows or is none.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct ResidualBounds {
+    /// Of `‖b − A x‖₂`.
+    pub norm: f64,
+    /// Of `‖b − A x‖₂ / ‖b‖₂`; of the norm itself where `b = 0`.
+    pub relative: f64,
+}
+
+impl From<LinearSystem> for Replica {
+    fn from(system: LinearSystem) -> Self {
+        let (matrix, rhs) = system.into_parts();
+        Self { matrix: Arc::new(matrix), added: BTreeMap::new(), rhs: Arc::new(rhs) }
+    }
+}
+
+impl Replica {
+    /// Bytes of one with so many rows and stored entries.
+    pub fn bytes_of(order: usize, entries: usize) -> u64 {
+        (order.saturating_add(entries) as u64).saturating_mul(12)
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        Self::bytes_of(self.rhs.len(), self.matrix.nnz()) + ADDED_BYTES * self.added.len() as u64
+    }
+
+    /// `b`, length n.
+    pub fn rhs(&self) -> &[f64] {
+        &self.rhs
+    }
+
+    /// `A`. O(1), or O(nnz) after changes that have made new entries.
+    pub fn matrix(&mut self) -> &CsrMatrix {
+        if !self.added.is_empty() {
+            self.merge();
+        }
+        &self.matrix
+    }
+
+    /// Makes the edits one by one, in their order. O(log) for each, amortised.
+    ///
+    /// # Errors
+    /// An edit does not fit, so this is not the system that accepted it. Earlier edits stay made.
+    pub fn apply(&mut self, delta: &CostDelta) -> Result<(), EditFault> {
+        let order = self.rhs.len();
+        for edit in delta.rhs() {
+            let row = edit.place.row;
+            let held = Arc::make_mut(&mut self.rhs).get_mut(row);
+            let held = held.ok_or(EditFault::RowOutOfRange { row, order })?;
+            *held = edit.outcome(*held)?;
+        }
+        for edit in delta.entries() {
+            let held = self.entry(edit.place)?;
+            *held = edit.outcome(*held)?;
+        }
+        if self.added.len() > (self.matrix.nnz() + order) / 16 {
+            self.merge();
+        }
+        Ok(())
+    }
+
+    fn entry(&mut self, EntryPlace { row, col }: EntryPlace) -> Result<&mut f64, EditFault> {
+        let order = self.rhs.len();
+        if row >= order {
+            return Err(EditFault::RowOutOfRange { row, order });
+        }
+        if col >= order {
+            return Err(EditFault::ColOutOfRange { col, order });
+        }
+        Ok(match self.matrix.nnz_index(row, col) {
+            Some(stored) => &mut Arc::make_mut(&mut self.matrix)[stored],
+            None => self.added.entry((row, col as u32)).or_default(),
+        })
+    }
+
+    /// Brings the added entries into the compressed rows, and leaves zeros out.
+    fn merge(&mut self) {
+        let (order, rows) = (self.rhs.len(), Rows::of(&self.matrix));
+        let entries = self.matrix.nnz() + self.added.len();
+        let mut merged: (Vec<u32>, Vec<f64>) =
+            (Vec::with_capacity(entries), Vec::with_capacity(entries));
+        let mut added = std::mem::take(&mut self.added).into_iter().peekable();
+        let (mut pointers, mut of_row) = (vec![0], vec![]);
+        for row in 0..order {
+            of_row.extend(rows.entries(row));
+            while let Some(((_, col), value)) = added.next_if(|(place, _)| place.0 == row) {
+                of_row.push((col, value));
+            }
+            of_row.sort_by_key(|(col, _)| *col);
+            merged.extend(of_row.drain(..).filter(|(_, value)| *value != 0.0));
+            pointers.push(merged.0.len() as u32);
+        }
+        self.matrix = Arc::new(CsrMatrix::new((order, order), pointers, merged.0, merged.1));
+    }
+
+    /// How well `x` (length n) solves the system. One product in twice the precision: O(nnz). Stored zeros change no bit
+    /// of the result.
+    ///
+    /// Source: Ogita, Rump and Oishi, *Accurate sum and dot product*, SIAM J. Sci. Comput. 2005, §5.
+    pub fn residual_bounds(&mut self, x: &[f64]) -> ResidualBounds {
+        assert_eq!(x.len(), self.rhs.len());
+        let rhs = Arc::clone(&self.rhs);
+        let rows = Rows::of(self.matrix());
+        let of_row = |(row, b): (usize, &f64)| {
+            residual_bound(*b, rows.entries(row).map(|(col, a)| (a, x[col as usize])))
+        };
+        let residuals: Vec<f64> = rhs.iter().enumerate().map(of_row).collect();
+        if !residuals.iter().chain(x).all(|value| value.is_finite()) {
+            return ResidualBounds { norm: f64::INFINITY, relative: f64::INFINITY };
+        }
+        let ((_, norm), (rhs_norm, _)) = (norm_between(&residuals), norm_between(&rhs));
+        let relative =
+            if norm == 0.0 || rhs_norm == 0.0 { norm } else { (norm / rhs_norm).next_up() };
+        ResidualBounds { norm, relative }
+    }
+}
+
+/// At least `|b − Σ a x|`.
+fn residual_bound(b: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
+    let (mut count, mut magnitude) = (0.0, b.abs());
+    let terms = terms.filter(|(a, x)| *a != 0.0 && *x != 0.0).inspect(|(a, x)| {
+        count += 1.0;
+        magnitude += (a * x).abs();
+    });
+    let residual = subtract_products(b, terms).abs();
+    let gamma = (count + 2.0) * f64::EPSILON;
+    residual * (1.0 + 4.0 * f64::EPSILON) + gamma * gamma * magnitude + count * f64::MIN_POSITIVE
+}
+
+/// A lower and an upper bound of `‖v‖₂`, for finite entries. Both are 0 only where `v = 0`.
+fn norm_between(v: &[f64]) -> (f64, f64) {
+    let largest = v.iter().fold(0.0, |largest: f64, value| largest.max(value.abs()));
+    if largest == 0.0 {
+        return (0.0, 0.0);
+    }
+    let scaled = v.iter().map(|value| value / largest).map(|part| part * part).sum::<f64>().sqrt();
+    let slack = (v.len() + 8) as f64 * f64::EPSILON;
+    let lower = (scaled * (1.0 - slack) * largest).next_down().max(largest);
+    (lower, (scaled * (1.0 + slack) * largest).next_up())
+}

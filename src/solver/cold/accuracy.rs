@@ -1,0 +1,167 @@
+//! How good the `x` of a solve is: a proven bound, or what its method tells of itself.
+
+use crate::analysis::DominanceKind;
+use crate::bounds::{ErrorBound, Witness};
+use crate::cold::Engine;
+use crate::cold::midway::hidden_error;
+use crate::direct::{Direct, Shape};
+use crate::method::{Method, hybrid};
+use crate::sparse::iterate::Advance;
+use crate::sparse::system::LinearSystem;
+use crate::sparse::{kernel, residual};
+use crate::types::accuracy::{Accuracy, BoundKind, StatedBound};
+use crate::types::outcome::{Outcome, StopReason};
+
+/// Unknowns up to which a factorisation judges every iterated `x`: some milliseconds.
+const JUDGED_MAX: usize = 500;
+
+/// The same limit for a matrix that may have eigenvalues near 0 which the iteration never meets.
+pub(crate) const SUSPECT_JUDGED_MAX: usize = 20_000;
+
+impl Engine {
+    /// What is known of `‖x* − x‖∞`: proven where `A` is strictly dominant by rows, else estimated, and none where
+    /// no digit is certain. Where `A` leaves something open, `x*` is the solution next to `x`.
+    pub fn error_bound(&mut self) -> StatedBound {
+        match &self.accuracy {
+            Some(known) => known.error_bound,
+            None => self.find_error_bound(),
+        }
+    }
+
+    /// All that is known of how good `x` is.
+    pub fn accuracy(&mut self) -> Accuracy {
+        if let Some(known) = &self.accuracy {
+            return known.clone();
+        }
+        let found = self.find_accuracy();
+        if self.outcome.is_some() {
+            self.accuracy = Some(found.clone());
+        }
+        found
+    }
+
+    fn find_accuracy(&mut self) -> Accuracy {
+        let error_bound = self.error_bound();
+        let sensitivity = match &self.method {
+            // The factor is that of another matrix if a null space was pinned.
+            Method::Direct(_) if !self.undetermined().is_empty() => 0.0,
+            Method::Direct(direct) => direct.sensitivity(&self.problem(), &self.iterate.x),
+            Method::Jacobi(_)
+            | Method::GaussSeidel(_)
+            | Method::Cg(_)
+            | Method::Bicgstab(_)
+            | Method::Gmres(_) => 0.0,
+        };
+        let error = error_bound.relative.unwrap_or(f64::INFINITY);
+        let certainty = Accuracy::certainty(error, sensitivity);
+        Accuracy {
+            error_bound,
+            certainty: certainty.filter(|_| self.inconsistency().is_none()).map(str::to_owned),
+            rounding_limited: self.attained_norm > self.choice.options.tolerance * self.rhs_norm,
+            undetermined: self.undetermined().to_vec(),
+            undetermined_more: self.undetermined_more,
+        }
+    }
+
+    fn find_error_bound(&mut self) -> StatedBound {
+        if self.inconsistency().is_some() || self.is_imbalance_unproven() {
+            return StatedBound::NONE;
+        }
+        let x = self.solution().to_vec();
+        let size = kernel::max_abs(&x);
+        if self.rhs_norm == 0.0 {
+            return StatedBound::stated(BoundKind::Estimated, 0.0, size);
+        }
+        let is_strict = self.analysis().row_dominance.kind == DominanceKind::Strict;
+        let proven = is_strict.then(|| proven_bound(self.system(), &x)).flatten();
+        let proven = proven.map(|proven| StatedBound::stated(BoundKind::Proven, proven, size));
+        let estimated = |error: Option<f64>| match error.filter(|error| error.is_finite()) {
+            Some(error) => StatedBound::stated(BoundKind::Estimated, error, size),
+            None => StatedBound::NONE,
+        };
+        match proven {
+            Some(proven) if proven.is_tight() => proven,
+            // A loose proof would cause a false alarm. Only a factorization is reliable enough to overrule it.
+            Some(proven) => {
+                let error = self.error_by_refinement(x.len() <= SUSPECT_JUDGED_MAX);
+                Some(estimated(error)).filter(|it| it.is_tight()).unwrap_or(proven)
+            }
+            None => estimated(self.estimated_error()),
+        }
+    }
+}
+
+impl Engine {
+    /// Estimates the error by a factorization where that is cheap or the iteration cannot be trusted, and otherwise from
+    /// the history of the iteration.
+    fn estimated_error(&mut self) -> Option<f64> {
+        if let Method::Direct(direct) = &self.method {
+            // The guess may have solved the system.
+            return if direct.is_set_up() {
+                self.error_by_refinement(false)
+            } else {
+                self.error_by_course()
+            };
+        }
+        let hidden = hidden_error(&self.problem(), &self.iterate);
+        let may_hide =
+            Accuracy::certainty(hidden / kernel::max_abs(&self.iterate.x), 0.0).is_some();
+        let is_solved = matches!(self.outcome, Some(Outcome::Converged { .. }));
+        let is_suspect = self.analysis.h_matrix_without_growth().is_none();
+        let order_max = if is_suspect && is_solved { SUSPECT_JUDGED_MAX } else { JUDGED_MAX };
+        let judged =
+            self.error_by_refinement(self.system().order() <= order_max || (is_solved && may_hide));
+        judged.or_else(|| Some(self.error_by_course()?.max(self.scaling.unscale_x(hidden))))
+    }
+
+    /// The error according to the refinement of a direct solve. After an iterative solve, that needs a factorization.
+    fn error_by_refinement(&mut self, may_factorize: bool) -> Option<f64> {
+        match &self.method {
+            Method::Direct(direct) => {
+                let error = direct.error(kernel::max_abs(&self.iterate.x));
+                error.map(|error| self.scaling.unscale_x(error))
+            }
+            _ if may_factorize => {
+                let (error, inverse_norm) = self.error_by_factor()?;
+                self.inverse_norm = inverse_norm;
+                Some(error)
+            }
+            _ => None,
+        }
+    }
+
+    /// How far an iterated `x` is from what a factorisation makes of it; none where that takes long, for singular
+    /// systems, and before the end. Also returns an estimate of `‖A⁻¹‖`.
+    fn error_by_factor(&self) -> Option<(f64, f64)> {
+        if self.outcome.is_none() || !self.undetermined().is_empty() {
+            return None;
+        }
+        let problem = self.problem();
+        let flops_max = hybrid::direct_flops_max(&self.analysis);
+        let mut direct =
+            Direct::new(Shape::General, self.choice.options.memory_bytes_max, flops_max);
+        direct.take_as_regular();
+        let mut refined = self.iterate.clone();
+        residual::measure_accurately(&problem, &mut refined);
+        while !direct.has_refined() {
+            match direct.step(&problem, &mut refined) {
+                Advance::Prepared(_) | Advance::Iterated(_) => {}
+                Advance::Failed(StopReason::PrecisionLimit { .. }) => break,
+                Advance::Failed(_) | Advance::Unaffordable(_) => return None,
+            }
+        }
+        let moved = self.iterate.x.iter().zip(&refined.x).map(|(x, refined)| (x - refined).abs());
+        // A factor that leaves no digit certain leaves none here.
+        let left = direct.error(kernel::max_abs(&refined.x)).unwrap_or(f64::INFINITY);
+        let error = self.scaling.unscale_x(moved.fold(0.0, f64::max) + left);
+        Some((error, direct.inverse_norm(problem.order())))
+    }
+}
+
+/// Where `A` is strictly dominant by rows: `v = 1` is a witness just then, and the largest quotient bounds every
+/// entry.
+fn proven_bound(system: &LinearSystem, x: &[f64]) -> Option<f64> {
+    let witness = Witness::prove(system.rows(), vec![1.0; x.len()]).ok()?;
+    let bound = ErrorBound::new(&witness, system.rows(), system.rhs(), x).quotient_max();
+    bound.is_finite().then_some(bound)
+}

@@ -1,0 +1,60 @@
+//! A solve taken apart, for whoever goes on with its system: a live engine.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use crate::analysis::Analysis;
+use crate::cold::Engine;
+use crate::method::Method;
+use crate::method::choice::Choice;
+use crate::sparse::system::LinearSystem;
+
+/// The parts of a solve, with the best `x` it knew.
+pub(crate) struct Handover {
+    pub system: LinearSystem,
+    pub analysis: Analysis,
+    pub choice: Choice,
+    /// With the preconditioner or factor that it has.
+    pub method: Method,
+    /// A set-up of the method is being made apart.
+    pub is_set_up_out: bool,
+    pub generation: u64,
+    /// Length n, finite.
+    pub x: Vec<f64>,
+    pub iteration: u64,
+    pub unwanted: Arc<AtomicBool>,
+}
+
+impl Engine {
+    /// Whether system and solve are in the caller's own scale, as a [`Handover`] must be.
+    pub(crate) fn is_unscaled(&self) -> bool {
+        self.scaled.is_none()
+    }
+
+    /// Takes the solve apart, in whatever state it is. One product, and some solves where the matrix is singular.
+    pub(crate) fn hand_over(mut self) -> Handover {
+        if self.outcome.is_none() {
+            self.settle();
+            self.restore_best();
+            let unwanted = std::mem::take(&mut self.unwanted);
+            self.let_go().expect("it is wanted");
+            self.unwanted = unwanted;
+        }
+        let mut x = std::mem::take(&mut self.iterate.x);
+        if x.iter().any(|x| !x.is_finite()) {
+            x.fill(0.0);
+        }
+        self.method.restart();
+        Handover {
+            is_set_up_out: self.waits_for_set_up(),
+            generation: self.generation,
+            system: self.system,
+            analysis: self.analysis,
+            choice: self.choice,
+            method: self.method,
+            x,
+            iteration: self.iteration,
+            unwanted: self.unwanted,
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Convergence row by row: where the residual is small as a whole and a row is not solved by its own scale, what is
+//! solved is set aside and the method goes on with the rest.
+
+use crate::cold::Engine;
+use crate::method::Method;
+use crate::sparse::iterate::Iterate;
+use crate::sparse::{residual, solved};
+
+/// Where no row exceeds what is allowed by more than this factor, the method goes on with all of them: that takes it an
+/// iteration or a few, and it keeps what it has found out about the matrix.
+const NEARLY: f64 = 10.0;
+
+/// What is aimed at then, in parts of what would just be enough if the residual kept its shape.
+const NEARLY_AIM: f64 = 0.7;
+
+/// Rows are set aside when their residual is at most this part of what is allowed, so that they stay solved.
+const SET_ASIDE: f64 = 0.02;
+
+impl Engine {
+    /// Whether the measured iterate solves every row. If not, the next steps come closer, or work on the rows that it
+    /// leaves. O(n) for a matrix whose diagonal tells how large its rows are, one pass over `A` for others.
+    pub(super) fn is_solved_in_every_row(&mut self) -> bool {
+        let tolerance = self.choice.options.tolerance;
+        let norm_min = if self.scaled.is_none() { self.analysis.diagonal.smallest } else { 0.0 };
+        let Iterate { x, r, .. } = &self.iterate;
+        if self.row_limits.is_empty()
+            && self.is_connected()
+            && solved::surely_in_every_row(r, x, norm_min, tolerance)
+        {
+            return true;
+        }
+        self.measure_every_row();
+        let limits = self.limits_of_rows();
+        let is_left = |(r, limit): (&f64, &f64)| r.abs() > *limit || r.is_nan();
+        if !self.iterate.r.iter().zip(&limits).any(is_left) {
+            return self.iterate.norm <= self.threshold();
+        }
+        match &self.method {
+            // It solves all rows at once, and a guess that leaves some is no start for it.
+            Method::Direct(direct) if direct.is_set_up() => {}
+            Method::Direct(_) => self.reset_to_zero(),
+            Method::Jacobi(_)
+            | Method::GaussSeidel(_)
+            | Method::Cg(_)
+            | Method::Bicgstab(_)
+            | Method::Gmres(_) => {
+                let excess = self.iterate.r.iter().zip(&limits).map(|(r, limit)| r.abs() / limit);
+                let excess = excess.fold(0.0, f64::max);
+                match excess <= NEARLY && self.scaled.is_none() {
+                    true => self.closeness *= NEARLY_AIM / excess,
+                    false => self.work_on_rows_beyond(limits),
+                }
+            }
+        }
+        false
+    }
+
+    /// Whether the measured iterate solves the system.
+    pub(super) fn is_solved(&mut self) -> bool {
+        self.iterate.norm <= self.threshold() && self.is_solved_in_every_row()
+    }
+
+    /// Whether the threshold that the smallest row needs is within the rounding of the largest.
+    pub(super) fn has_uneven_rows(&self) -> bool {
+        let norms = solved::row_norms(self.system.rows());
+        let held = norms.iter().copied().filter(|norm| *norm > 0.0);
+        let (least, most) =
+            held.fold((f64::INFINITY, 0.0_f64), |(least, most), n| (least.min(n), most.max(n)));
+        solved::is_uneven(least, most, self.choice.options.tolerance)
+    }
+
+    /// Sets aside what is within the limits, and so small that all of it together is within the norm's.
+    fn work_on_rows_beyond(&mut self, limits: Vec<f64>) {
+        let share = self.threshold() / (limits.len() as f64).sqrt();
+        let limits: Vec<f64> =
+            limits.into_iter().map(|limit| SET_ASIDE * limit.min(share)).collect();
+        let left = self.iterate.r.iter().zip(&limits).filter(|(r, limit)| r.abs() > **limit);
+        self.rows_threshold = left.map(|(_, limit)| *limit).fold(f64::INFINITY, f64::min);
+        self.row_limits = limits;
+        let (problem, _, iterate) = self.parts();
+        iterate.measure(&problem);
+        self.best = None;
+        self.measured_norm = self.iterate.norm;
+        self.keep_best();
+        self.begin_course();
+        self.begin_watch();
+    }
+
+    /// Lets every row count, and measures.
+    pub(super) fn measure_every_row(&mut self) {
+        self.row_limits.clear();
+        let (problem, method, iterate) = self.parts();
+        match method {
+            // It solves to the last digit, where a plain residual has none left.
+            Method::Direct(_) => residual::measure_accurately(&problem, iterate),
+            Method::Jacobi(_)
+            | Method::GaussSeidel(_)
+            | Method::Cg(_)
+            | Method::Bicgstab(_)
+            | Method::Gmres(_) => iterate.measure(&problem),
+        }
+    }
+
+    /// The residuals at which rows are solved.
+    pub(super) fn limits_of_rows(&self) -> Vec<f64> {
+        let problem = self.problem();
+        let (rows, rhs, tolerance) = (problem.rows, problem.rhs, self.choice.options.tolerance);
+        let scales = solved::x_scales(rows, rhs, &self.iterate.x, self.is_connected());
+        let limit =
+            |row| solved::row_limit(solved::row_norm(rows, row), rhs[row], scales[row], tolerance);
+        (0..rhs.len()).map(limit).collect()
+    }
+
+    fn is_connected(&self) -> bool {
+        self.analysis.components.count == 1
+    }
+}

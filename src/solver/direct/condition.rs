@@ -1,0 +1,58 @@
+//! Estimates of the conditioning of a matrix, from its factorization.
+
+use super::factor::Factor;
+use super::{columns, dependence, refinement};
+use crate::sparse::iterate::Problem;
+use crate::sparse::kernel;
+use crate::sparse::system::Rows;
+
+/// Steps of Hager's method. It nearly always converges in two.
+const STEPS_MAX: usize = 4;
+
+/// Estimates `‖|A⁻¹| (|A| |x| + |b|)‖∞ / ‖x‖∞`, Skeel's condition number, from below as LAPACK's `xGERFS` does.
+///
+/// Scaling the rows of the system does not change it. The solves are refined, so the pivot order of `factor` does not
+/// change it either. Each step costs two refined solves.
+///
+/// Source: Skeel 1979; Hager 1984; Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed., Algorithm 15.1.
+pub(super) fn skeel(problem: &Problem, factor: &Factor, x: &[f64]) -> f64 {
+    let n = x.len();
+    let weight = |row: usize| {
+        let products = problem.rows.entries(row).map(|(col, a)| (a * x[col as usize]).abs());
+        products.sum::<f64>() + problem.rhs[row].abs()
+    };
+    let weights: Vec<f64> = (0..n).map(weight).collect();
+    let transposed = columns(problem.rows);
+    let transposed = Problem { rows: Rows::of(&transposed), ..*problem };
+    let (mut selector, mut estimate) = (vec![1.0; n], 0.0);
+    for _ in 0..STEPS_MAX {
+        let inverse_row =
+            refinement::solution(|r| factor.solve_transposed(r), &transposed, &selector);
+        let signed: Vec<f64> =
+            weights.iter().zip(&inverse_row).map(|(weight, it)| weight.copysign(*it)).collect();
+        let change = refinement::solution(|r| factor.solve(r), problem, &signed);
+        if change.iter().any(|it| !it.is_finite()) {
+            return f64::INFINITY;
+        }
+        let largest = kernel::max_abs(&change);
+        if largest <= estimate {
+            break;
+        }
+        estimate = largest;
+        selector = change.iter().map(|_| 0.0).collect();
+        let row = change.iter().position(|it| it.abs() == largest);
+        selector[row.expect("one entry is the largest")] = 1.0;
+    }
+    estimate / kernel::max_abs(x).max(f64::MIN_POSITIVE)
+}
+
+/// Returns `‖A⁻¹ p‖∞ / ‖p‖₂` for a fixed pseudorandom `p`, where `solve` applies `A⁻¹`.
+///
+/// This is how much `A⁻¹` amplifies a residual without structure, such as rounding errors. The response to a particular
+/// `b` can be smaller by any factor.
+pub(crate) fn inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])) -> f64 {
+    let mut probe = dependence::probe(order);
+    let norm = kernel::norm2(&probe);
+    solve(&mut probe);
+    if probe.iter().all(|it| it.is_finite()) { kernel::max_abs(&probe) / norm } else { f64::MAX }
+}

@@ -1,0 +1,391 @@
+//! `A` once more, small and fast to pass over: single precision, each row over its diagonal, eight rows of
+//! one length side by side. What sweeps over it find is a correction of `x`, whose residual is measured with
+//! `A` itself, so its precision limits nobody.
+//!
+//! Source: Kreutzer et al. 2014 (sliced ELLPACK with rows sorted by length).
+
+use crate::live::system::matrix::LiveMatrix;
+
+/// Rows that lie side by side.
+const LANES: usize = 8;
+
+/// More rows than this are not numbered by 16 bits.
+const ORDER_MAX: usize = (1 << 16) - LANES;
+
+/// One number for each row of a block.
+type Lanes = [f32; LANES];
+
+/// The rows of `A`, ordered by length, those of a block with as many entries each. Takes 6 bytes an entry and 6 a row; with
+/// padding twice as much at most.
+#[derive(Debug, Clone)]
+pub(crate) struct SlicedRows {
+    /// Where each row of `A` lies.
+    places: Vec<u16>,
+    /// `aᵢᵢ` of every place; 1 where no row lies.
+    diagonals: Vec<Lanes>,
+    /// Blocks in their order, by the entries of a row.
+    runs: Vec<Run>,
+    entries: Vec<Slice>,
+}
+
+/// Blocks whose rows have as many entries beside the diagonal.
+#[derive(Debug, Clone, Copy)]
+struct Run {
+    length: usize,
+    blocks: usize,
+}
+
+/// One entry of each row of a block: `aᵢⱼ / aᵢᵢ` and where row j lies.
+#[derive(Debug, Clone, Copy)]
+#[repr(C)]
+struct Slice {
+    values: Lanes,
+    places: [u16; LANES],
+}
+
+const EMPTY: Slice = Slice { values: [0.0; LANES], places: [0; LANES] };
+
+impl SlicedRows {
+    /// Of `A` as it is, or none where it has too many rows, a row without a diagonal, or rows whose lengths make the
+    /// copy mostly padding. O(nnz + n log n).
+    pub fn of(matrix: &LiveMatrix) -> Option<Self> {
+        let order = matrix.order();
+        if order > ORDER_MAX {
+            return None;
+        }
+        let mut rows: Vec<(u32, u32)> =
+            (0..order).map(|row| (matrix.row_entries(row) as u32, row as u32)).collect();
+        rows.sort_unstable();
+        let blocks = order.div_ceil(LANES);
+        // The first block is filled up with rows that are none.
+        let missing = blocks * LANES - order;
+        let length = |block: usize| {
+            let (entries, _) = rows[(block + 1) * LANES - 1 - missing];
+            (entries as usize).saturating_sub(1)
+        };
+        let mut runs: Vec<Run> = vec![];
+        for block in 0..blocks {
+            let length = length(block);
+            match runs.last_mut().filter(|run| run.length == length) {
+                Some(run) => run.blocks += 1,
+                None => runs.push(Run { length, blocks: 1 }),
+            }
+        }
+        let slices: usize = runs.iter().map(|run| run.length * run.blocks).sum();
+        if slices * LANES > 2 * matrix.nonzeros() {
+            return None;
+        }
+        let mut places = vec![0; order];
+        let mut start = 0;
+        for run in &runs {
+            // Rows that follow each other lie in blocks that do, so that one is relaxed after the other.
+            for at in 0..run.blocks * LANES {
+                let place = start + at % run.blocks * LANES + at / run.blocks;
+                if let Some(row) = (start + at).checked_sub(missing) {
+                    places[rows[row].1 as usize] = place as u16;
+                }
+            }
+            start += run.blocks * LANES;
+        }
+        let diagonals = vec![[1.0; LANES]; blocks];
+        let mut sliced = Self { places, diagonals, runs, entries: vec![EMPTY; slices] };
+        (0..order).all(|row| sliced.take_over(matrix, row)).then_some(sliced)
+    }
+
+    /// Makes a row what it is in `A`; false where it does not fit any more, or has no diagonal. O(its entries +
+    /// different lengths).
+    pub fn take_over(&mut self, matrix: &LiveMatrix, row: usize) -> bool {
+        let place = usize::from(self.places[row]);
+        let (block, lane) = (place / LANES, place % LANES);
+        let (mut before, mut start, mut length) = (0, 0, 0);
+        for run in &self.runs {
+            length = run.length;
+            if block < before + run.blocks {
+                start += (block - before) * length;
+                break;
+            }
+            before += run.blocks;
+            start += run.blocks * length;
+        }
+        let diagonal = matrix.value(row, row) as f32;
+        if diagonal == 0.0 || !diagonal.is_finite() {
+            return false;
+        }
+        self.diagonals[block][lane] = diagonal;
+        let mut slices = self.entries[start..start + length].iter_mut();
+        for (col, value) in matrix.row(row).filter(|(col, _)| *col as usize != row) {
+            let Some(slice) = slices.next() else { return false };
+            slice.values[lane] = value as f32 / diagonal;
+            slice.places[lane] = self.places[col as usize];
+        }
+        slices.for_each(|slice| slice.values[lane] = 0.0);
+        true
+    }
+
+    /// n.
+    pub fn order(&self) -> usize {
+        self.places.len()
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.places.capacity() * size_of::<u16>()
+            + self.diagonals.capacity() * size_of::<Lanes>()
+            + self.runs.capacity() * size_of::<Run>()
+            + self.entries.capacity() * size_of::<Slice>()
+    }
+}
+
+/// Room for one correction at a time, which is made again and again.
+#[derive(Debug, Default)]
+pub(crate) struct CorrectionRoom {
+    wanted: Vec<Lanes>,
+    found: Vec<f32>,
+}
+
+/// A correction on its way: `e` in `A e = r`.
+pub(crate) struct SlicedCorrection<'a> {
+    rows: &'a SlicedRows,
+    /// `rᵢ / aᵢᵢ` of every place.
+    wanted: &'a [Lanes],
+    /// `e` of every place.
+    found: &'a mut [f32],
+    /// `‖r‖₂`.
+    pub norm: f64,
+}
+
+impl<'a> SlicedCorrection<'a> {
+    /// Of a residual, in units that make it and its correction numbers of single precision. Begins with `e = r / aᵢᵢ`: a
+    /// sweep from `e = 0` would do little more. O(n).
+    pub fn of(
+        rows: &'a SlicedRows,
+        room: &'a mut CorrectionRoom,
+        residual: impl Iterator<Item = f64>,
+    ) -> Self {
+        let CorrectionRoom { wanted, found } = room;
+        wanted.clear();
+        wanted.resize(rows.diagonals.len(), [0.0; LANES]);
+        let places = wanted.as_flattened_mut();
+        for (place, residual) in rows.places.iter().zip(residual) {
+            places[usize::from(*place)] = residual as f32;
+        }
+        let mut square = [0.0; LANES];
+        for (wanted, diagonals) in wanted.iter_mut().zip(&rows.diagonals) {
+            add_squares(&mut square, wanted);
+            wanted.iter_mut().zip(diagonals).for_each(|(wanted, diagonal)| *wanted /= diagonal);
+        }
+        found.clear();
+        found.extend_from_slice(wanted.as_flattened());
+        Self { rows, wanted, found, norm: norm_of(&square) }
+    }
+
+    /// One sweep of Gauss-Seidel, the rows of a block at once; returns the norm of the residual that it met, each row
+    /// just before it was relaxed. O(nnz).
+    pub fn sweep(&mut self) -> f64 {
+        self.sweep_and(|_| {})
+    }
+
+    /// The same, with something to be done beside each slice, of which there are about nnz / 8.
+    pub fn sweep_and(&mut self, beside: impl Fn(usize)) -> f64 {
+        let Self { rows, wanted, found, .. } = self;
+        assert!(found.len() == LANES * wanted.len() && wanted.len() == rows.diagonals.len());
+        let mut square = [0.0; LANES];
+        let mut entries = rows.entries.as_slice();
+        let mut slices_seen = 0;
+        let lengths = rows.runs.iter().flat_map(|run| std::iter::repeat_n(run.length, run.blocks));
+        for (block, length) in lengths.enumerate() {
+            let (slices, rest) = entries.split_at(length);
+            entries = rest;
+            let mut now = wanted[block];
+            for slice in slices {
+                beside(slices_seen);
+                slices_seen += 1;
+                let of_lanes = now.iter_mut().zip(&slice.values).zip(&slice.places);
+                for ((now, value), place) in of_lanes {
+                    // SAFETY: places are those of rows, for which there is an entry each.
+                    *now -= value * unsafe { *found.get_unchecked(usize::from(*place)) };
+                }
+            }
+            let found = &mut found.as_chunks_mut::<LANES>().0[block];
+            let (before, diagonals) = (std::mem::replace(found, now), &rows.diagonals[block]);
+            let met = std::array::from_fn(|lane| (now[lane] - before[lane]) * diagonals[lane]);
+            add_squares(&mut square, &met);
+        }
+        norm_of(&square)
+    }
+
+    /// `e` for every row of `A`, in order.
+    pub fn found(&self) -> impl Iterator<Item = f64> + '_ {
+        self.rows.places.iter().map(|place| f64::from(self.found[usize::from(*place)]))
+    }
+}
+
+/// Adds the squares of one number for each lane.
+#[inline(always)]
+fn add_squares(sums: &mut Lanes, numbers: &Lanes) {
+    sums.iter_mut().zip(numbers).for_each(|(sum, number)| *sum += number * number);
+}
+
+/// Apart, because inside a loop's function the order of this sum keeps the lanes from being added side by side: 6 % of
+/// a sweep.
+#[inline(never)]
+fn norm_of(squares: &Lanes) -> f64 {
+    squares.iter().map(|square| f64::from(*square)).sum::<f64>().sqrt()
+}
+
+/// Requests before the first copy is made. A single run would not repay its cost.
+const ASKS: u32 = 2;
+
+/// What there is of the copy.
+#[derive(Debug, Clone)]
+pub(crate) enum SlicedCopy {
+    /// It is made for who asks after so many others.
+    Absent { asks: u32 },
+    Made {
+        rows: Box<SlicedRows>,
+        /// Rows whose entries have changed since.
+        changed: Vec<u32>,
+    },
+}
+
+impl SlicedCopy {
+    pub const NONE: Self = Self::Absent { asks: ASKS };
+
+    /// An entry of a row has another value, or is new. O(1).
+    pub fn row_changed(&mut self, row: usize) {
+        match self {
+            Self::Made { rows, changed } if changed.len() < rows.order() => {
+                changed.push(row as u32);
+            }
+            // Making it afresh takes less.
+            Self::Made { .. } => *self = Self::Absent { asks: 0 },
+            Self::Absent { .. } => {}
+        }
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Made { rows, changed } => {
+                rows.memory_bytes() + changed.capacity() * size_of::<u32>()
+            }
+            Self::Absent { .. } => 0,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::gallery;
+    use crate::live::system::LiveSystem;
+    use crate::sparse::kernel;
+    use crate::sparse::system::LinearSystem;
+    use crate::types::update::{Change, CostDelta};
+
+    fn live(system: LinearSystem) -> LiveSystem {
+        let zeros = vec![0.0; system.order()];
+        LiveSystem::new(system, &zeros, 1e-9, 1 << 20).unwrap()
+    }
+
+    /// `‖r − A e‖ / ‖r‖` after so many sweeps, and what the last of them says to have met, over ‖r‖.
+    fn left_by(rows: &SlicedRows, live: &LiveSystem, sweeps: usize) -> (f64, f64) {
+        let (wanted, mut room) = (live.rhs(), CorrectionRoom::default());
+        let mut correction = SlicedCorrection::of(rows, &mut room, wanted.iter().copied());
+        let met = (0..sweeps).map(|_| correction.sweep()).last().unwrap();
+        let found: Vec<f64> = correction.found().collect();
+        let mut product = vec![0.0; found.len()];
+        live.matrix().product(&found, &mut product);
+        let left: Vec<f64> = wanted.iter().zip(&product).map(|(r, ae)| r - ae).collect();
+        let norm = kernel::norm2(wanted);
+        (kernel::norm2(&left) / norm, met / norm)
+    }
+
+    /// `‖b − A e‖ / ‖ |b| + |A| |e| ‖` of what sweeps end with. A row of the gallery loses a part in 20 of its error at
+    /// least in each.
+    fn backward_error(rows: &SlicedRows, live: &LiveSystem) -> f64 {
+        let mut room = CorrectionRoom::default();
+        let mut correction = SlicedCorrection::of(rows, &mut room, live.rhs().iter().copied());
+        for _ in 0..400 {
+            correction.sweep();
+        }
+        let e: Vec<f64> = correction.found().collect();
+        let (mut left, mut size) = (0.0, 0.0);
+        for (row, b) in live.rhs().iter().enumerate() {
+            let terms = live.matrix().row(row).map(|(col, value)| value * e[col as usize]);
+            let (sum, sizes) =
+                terms.fold((0.0, b.abs()), |(a, b), term| (a + term, b + term.abs()));
+            left += (b - sum).powi(2);
+            size += sizes.powi(2);
+        }
+        (left / size).sqrt()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        /// Orders that fill their blocks and that do not, rows of all lengths; before and after changes.
+        #[test]
+        fn sweeps_solve_the_system_to_single_precision(
+            order in 1_usize..200,
+            per_row in 1_usize..9,
+            seed in 0..u64::MAX,
+            places in prop::collection::vec((0_usize..200, 0_usize..8), 0..20),
+        ) {
+            let entries = (order * per_row).min(order * order);
+            let mut live = live(gallery::diagonally_dominant(order, entries, seed).unwrap());
+            let Some(mut rows) = SlicedRows::of(live.matrix()) else {
+                // Only where few rows make padding of most.
+                prop_assert!(order < 100, "{order} rows of {per_row}");
+                return Ok(());
+            };
+            let unit = f64::from(f32::EPSILON);
+            prop_assert!(backward_error(&rows, &live) < 4.0 * unit);
+            for (row, at) in places {
+                let row = row % order;
+                let held: Vec<(u32, f64)> = live.matrix().row(row).collect();
+                let (col, value) = held[at % held.len()];
+                let mut delta = CostDelta::default();
+                // Dominant before, dominant after.
+                let by = if col as usize == row { 1.5 } else { -0.5 };
+                delta.edit_entry(row, col as usize, Change::Set(by * value), None);
+                live.apply(&delta).unwrap();
+                prop_assert!(rows.take_over(live.matrix(), row));
+            }
+            prop_assert!(backward_error(&rows, &live) < 4.0 * unit, "after changes");
+        }
+    }
+
+    #[test]
+    fn a_sweep_tells_what_it_met() {
+        let live = live(gallery::diagonally_dominant(1_000, 5_000, 3).unwrap());
+        let rows = SlicedRows::of(live.matrix()).unwrap();
+        for sweeps in 1..6 {
+            let (left, _) = left_by(&rows, &live, sweeps);
+            let (_, met) = left_by(&rows, &live, sweeps + 1);
+            assert!(0.2 * left < met && met < 2.0 * left, "{sweeps}: {left:e}, then {met:e}");
+        }
+    }
+
+    /// Rows that follow each other are relaxed one after the other, but where lanes begin and lengths change.
+    #[test]
+    fn neighbours_do_not_lie_in_one_block() {
+        let live = live(gallery::poisson_2d(40, 3).unwrap());
+        let rows = SlicedRows::of(live.matrix()).unwrap();
+        let block = |row: usize| usize::from(rows.places[row]) / LANES;
+        let together = (1..1_600).filter(|row| block(*row) == block(row - 1)).count();
+        assert!(together <= 3 * LANES, "{together}");
+    }
+
+    #[test]
+    fn a_row_that_has_grown_out_of_its_place_is_refused_and_so_is_one_without_a_diagonal() {
+        let mut live = live(gallery::diagonally_dominant(100, 500, 3).unwrap());
+        let mut rows = SlicedRows::of(live.matrix()).unwrap();
+        let mut delta = CostDelta::default();
+        (0..99).for_each(|col| delta.edit_entry(7, col, Change::Set(1e-9), None));
+        delta.edit_entry(8, 8, Change::Set(0.0), None);
+        live.apply(&delta).unwrap();
+        assert!(!rows.take_over(live.matrix(), 7) && !rows.take_over(live.matrix(), 8));
+        assert!(SlicedRows::of(live.matrix()).is_none());
+    }
+}

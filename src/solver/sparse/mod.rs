@@ -1,0 +1,12 @@
+//! Sparse systems in CSR form: assembly, vector kernels, residuals and the convergence criterion.
+
+pub mod assembly;
+pub mod draws;
+pub mod floating;
+pub mod huge_pages;
+pub mod iterate;
+pub mod kernel;
+pub mod residual;
+pub mod solved;
+pub mod stencils;
+pub mod system;

@@ -1,0 +1,10 @@
+//! Options, updates and outcomes: the plain values that all other modules exchange.
+
+pub mod accuracy;
+pub mod correction;
+pub mod memory_fault;
+pub mod options;
+pub mod outcome;
+pub mod probe;
+pub mod undetermined;
+pub mod update;
