@@ -12,7 +12,9 @@ use weir::protocol::problem::{More, Problem, ProblemEntry, ProblemKind};
 use weir::protocol::timestamp::Timestamp;
 use weir::protocol::verification::{self, VerifyAnswer};
 use weir::protocol::warning::Warning;
-use weir::solver::proof::entry::{Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, SetUp};
+use weir_solver::advanced::entries::{
+    Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, SetUp,
+};
 
 use crate::wire::frames::verification_result;
 
