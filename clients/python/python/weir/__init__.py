@@ -16,6 +16,7 @@ process. Environment variables say otherwise:
 - ``WEIR_BINARY`` names another program to start. Its own variables, such as ``WEIR_MAX_MEMORY``, reach it.
 """
 
+from weir._api import live, solve
 from weir._attached import Attached
 from weir._errors import (
     ChangedByOthers,
@@ -30,10 +31,10 @@ from weir._errors import (
     WeirError,
     WeirWarning,
 )
-from weir._live import Entries, Live, Verification, live
+from weir._live import Entries, Live, Verification
 from weir._scipy import factorized, spsolve
 from weir._server import Server, connect
-from weir._solve import Solution, Undetermined, solve
+from weir._solve import Solution, Undetermined
 from weir._states import State
 
 __all__ = [

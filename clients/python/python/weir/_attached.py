@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
+from weir._client import Client
 from weir._copies import Place
 from weir._errors import Ended, InvalidOption, NotAllowed, ServerError, WeirError
 from weir._live import Live
-from weir._server import Server
 from weir._session import Session
 from weir._systems import Array, Vector
 from weir._updates import NONE, NOTHING, Update, additions, settings
@@ -76,7 +76,7 @@ class Attached(Live):
         return super()._place(index, value)
 
 
-def attach(server: Server, session: str) -> Attached:
+def attach(server: Client, session: str) -> Attached:
     """See :meth:`Server.attach`."""
 
     def look() -> dict[str, Any]:

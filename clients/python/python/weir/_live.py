@@ -9,25 +9,16 @@ from dataclasses import dataclass
 from functools import partial
 from html import escape
 from types import TracebackType
-from typing import Any, NoReturn, Protocol
+from typing import Any, Protocol, cast
 
 import numpy as np
 
-from weir import _notebook, _server
+from weir import _notebook
+from weir._client import Client
 from weir._copies import Copy, Place
 from weir._errors import Closed, Ended, InvalidSystem, SessionGone, SolveError, error_of_problem, warn
-from weir._server import Server
 from weir._session import Session
-from weir._solve import (
-    Method,
-    Preconditioner,
-    Undetermined,
-    doubts_about,
-    number_of,
-    options_of,
-    refuse_others,
-    undetermined_of,
-)
+from weir._solve import Undetermined, doubts_about, undetermined_of
 from weir._states import Follower, State, latest_problem
 from weir._systems import Array, Vector, floats_of, indices_of
 from weir._updates import Update
@@ -116,6 +107,15 @@ class _Reading:
     undetermined: tuple[Undetermined, ...]
 
 
+class Host(Protocol):
+    """The public interface of :class:`weir.Server`, which is defined in a module that imports this one."""
+
+    @property
+    def url(self) -> str: ...
+
+    def attach(self, session: str) -> Live: ...
+
+
 class Live:
     """A system that stays solved while its numbers change. :func:`live` opens one.
 
@@ -141,9 +141,9 @@ class Live:
         return f"<weir.Live of {len(self):,} unknowns, {self._session.changes():,} changes{closed}>"
 
     @property
-    def server(self) -> Server:
+    def server(self) -> Host:
         """Where it is solved."""
-        return self._session.server
+        return cast(Host, self._session.server)
 
     @property
     def session_id(self) -> str:
@@ -449,58 +449,7 @@ def _latest(groups: Array, values: Vector, count: int) -> Vector:
     return latest
 
 
-def live(
-    A: Any,
-    b: Any,
-    *,
-    method: Method = "hybrid",
-    preconditioner: Preconditioner | None = None,
-    tolerance: float = 1e-8,
-    update_tolerance: float = 1e-6,
-    max_iterations: int | None = None,
-    restart: int | None = None,
-    damping: float | None = None,
-    memory_max: int | None = None,
-    **others: NoReturn,
-) -> Live:
-    """Open a system that stays solved while its numbers change.
-
-    Takes the arguments of :func:`weir.solve` except `time_budget`, and raises the same errors for invalid input.
-
-    Where a part of the system has no solution, such as an island of a grid whose loads are not in balance, reading `x`
-    raises a :class:`SolveError`. That has an `x` of its own, with the parts that are solved.
-
-    Parameters
-    ----------
-    update_tolerance : float, optional
-        After an update, the residual of each row is at most this fraction of the update's mean absolute change, or at
-        the rounding floor. This keeps time stepping from losing small increments. In [0, 1). 0 disables the criterion:
-        updates are then cheaper, and those below ``tolerance * norm(b)`` do not move `x`.
-
-    Returns
-    -------
-    Live
-        To be closed at the end, best by ``with``.
-
-    Examples
-    --------
-    >>> import weir
-    >>> with weir.live([[4, 1], [1, 3]], [1, 2]) as system:
-    ...     before = system.x
-    ...     system.add(0, +0.5)                  # b[0] changes
-    ...     after = system.x                     # waits until that change is solved
-    ...     system.update(b=[1, 2])              # sends only what differs
-    1
-    >>> (after - before).round(3)
-    array([ 0.136, -0.045])
-    """
-    refuse_others(live, others)
-    options = options_of(method, preconditioner, tolerance, max_iterations, None, restart, damping, memory_max)
-    options["update_tolerance"] = number_of("update_tolerance", update_tolerance)
-    return open_live(_server.current(), A, b, options)
-
-
-def open_live(server: Server, A: Any, b: Any, options: dict[str, Any]) -> Live:
+def open_live(server: Client, A: Any, b: Any, options: dict[str, Any]) -> Live:
     """Opens a system on a server."""
     copy = Copy(A, b, options)
     session = Session(server, copy)

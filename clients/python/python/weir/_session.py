@@ -24,9 +24,9 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Protocol, TypeVar
 
+from weir._client import Client, begins_in_child
 from weir._errors import ChangedByOthers, Closed, NotAllowed, ServerError, SessionGone, UpdateLost, WeirError
 from weir._http import Buffer, ConnectionLost
-from weir._server import Server, begins_in_child
 from weir._updates import Update
 
 T = TypeVar("T")
@@ -52,7 +52,7 @@ class System(Protocol):
 class Session:
     """One live session, for all threads of a process."""
 
-    def __init__(self, server: Server, system: System, of_others: str | None = None) -> None:
+    def __init__(self, server: Client, system: System, of_others: str | None = None) -> None:
         """`system` is opened when it is needed, unless it is there already, as a session `of_others`."""
         self.server = server
         self._system = system

@@ -1,4 +1,4 @@
-"""Systems that are solved once: ``solve``, and what replaces ``spsolve`` and ``factorized`` of SciPy."""
+"""A single solve: its options, its request and its result."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from typing import Any, Literal, NoReturn
 
 import numpy as np
 
-from weir import _server
+from weir._client import Client
 from weir._errors import InvalidOption, SessionGone, SolveError, error_of_problem, warn
 from weir._files import npy, npz
 from weir._http import Buffer, ConnectionLost, Response
-from weir._systems import Array, Vector, compressed_of, vector_of
+from weir._systems import Array, Vector
 
 Method = Literal["hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"]
 Preconditioner = Literal["none", "jacobi", "ilu", "amg"]
@@ -191,69 +191,7 @@ def form_of(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], s
     return [*body, f"--{boundary}--\r\n".encode()], f"multipart/form-data; boundary={boundary}"
 
 
-def solve(
-    A: Any,
-    b: Any,
-    *,
-    method: Method = "hybrid",
-    preconditioner: Preconditioner | None = None,
-    tolerance: float = 1e-8,
-    max_iterations: int | None = None,
-    time_budget: float | None = None,
-    restart: int | None = None,
-    damping: float | None = None,
-    memory_max: int | None = None,
-    **others: NoReturn,
-) -> Solution:
-    """Solve ``A x = b`` and tell how good the solution is.
-
-    Parameters
-    ----------
-    A : sparse or dense, shape (n, n)
-        Real numbers of any type; stored once or several times, in any order.
-    b : array_like, shape (n,) or (n, 1)
-    method : str, optional
-        ``"hybrid"`` looks at `A`, chooses among the others, and changes its mind when progress stalls. ``"cg"`` needs a
-        symmetric positive definite matrix.
-    preconditioner : str, optional
-        What suits, if it is not given.
-    tolerance : float, optional
-        ``‖b − A x‖`` is at most so many times ``‖b‖``, and no row is far off by its own scale. If rounding errors make
-        that impossible, the solution has the best attainable accuracy, and its ``rounding_limited`` is true.
-    max_iterations : int, optional
-        10,000 if it is not given.
-    time_budget : float, optional
-        Seconds; looked at between steps.
-    restart, damping : optional
-        Of ``"gmres"``, and of ``"jacobi"`` and ``"gauss_seidel"``.
-    memory_max : int, optional
-        Bytes that the method may need; 4 GiB if it is not given.
-
-    Raises
-    ------
-    SolveError
-        No solution exists, or none was found; `x` of the exception is the best there was.
-    InvalidSystem, InvalidOption
-        There is nothing to be solved like this.
-    ServerError
-        The server cannot be reached.
-
-    Examples
-    --------
-    >>> import weir
-    >>> solution = weir.solve([[4, 1], [1, 3]], [1, 2])
-    >>> solution.x.round(3)
-    array([0.091, 0.636])
-    >>> solution.method, solution.error_bound < 1e-12
-    ('direct', True)
-    """
-    refuse_others(solve, others)
-    matrix = compressed_of(A)
-    options = options_of(method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, memory_max)
-    return solve_once(_server.current(), matrix, vector_of(b, matrix.shape[0]), options)
-
-
-def solve_once(server: _server.Server, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
+def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
     """Has a server solve a checked system."""
     # Frames tell how it goes; x comes faster in binary.
     of_stream = {"include_solution": False, "x_partial_max": 0}
@@ -277,7 +215,7 @@ def solve_once(server: _server.Server, A: Any, b: Vector, options: dict[str, Any
     return server.insist(attempt)
 
 
-def _frames(server: _server.Server, response: Response) -> Iterator[dict[str, Any]]:
+def _frames(server: Client, response: Response) -> Iterator[dict[str, Any]]:
     """The frames of a solve. If its token ends on the way, they go on with the next."""
     while True:
         for line in response.lines():
@@ -315,7 +253,7 @@ class _Told:
             self.method = frame.get("to") or method.get("method", self.method)
             self.preconditioner = method.get("preconditioner", self.preconditioner)
 
-    def solution(self, server: _server.Server) -> Solution:
+    def solution(self, server: Client) -> Solution:
         """Fetches what the solve came to.
 
         Raises

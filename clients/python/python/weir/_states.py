@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
+from weir._client import Client
 from weir._errors import Closed, Ended, SessionGone
 from weir._http import Connection, ConnectionLost, Response
-from weir._server import Server
 from weir._session import Session
 from weir._solve import BoundKind
 
@@ -62,7 +62,7 @@ def state_of(frame: dict[str, Any]) -> State:
     )
 
 
-def latest_problem(server: Server, session: str, latest_frame: int) -> dict[str, Any]:
+def latest_problem(server: Client, session: str, latest_frame: int) -> dict[str, Any]:
     """The problem that a session has announced last; an empty one where it has announced none."""
     connection = server.connect()
     problem: dict[str, Any] = {}

@@ -26,7 +26,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 import weir
 from weir import _server
-from weir._server import Server
+from weir._client import Client, begins_in_child
 from weir._states import State
 from weir._systems import Vector
 
@@ -44,12 +44,12 @@ class _Threads:
 
     def __init__(self) -> None:
         self.begin()
-        _server.begins_in_child(self)
+        begins_in_child(self)
 
     def begin(self) -> None:
         self._executor = ThreadPoolExecutor(THREADS_MAX, "weir")
 
-    async def do(self, server: Server | None, action: Callable[[], T]) -> T:
+    async def do(self, server: Client | None, action: Callable[[], T]) -> T:
         """Does something on a thread. If the task is cancelled, the thread gives up what it asks of `server`."""
         lock, at_work = threading.Lock(), set[int]()
 
@@ -82,7 +82,7 @@ def _twin(method: Callable[Concatenate[weir.Live, P], T]) -> Callable[Concatenat
 
     @wraps(method)
     async def twin(self: Live, /, *arguments: P.args, **named: P.kwargs) -> T:
-        return await _threads.do(self._system.server, partial(method, self._system, *arguments, **named))
+        return await _threads.do(self._system._session.server, partial(method, self._system, *arguments, **named))
 
     return twin
 
@@ -102,27 +102,27 @@ class Live:
 
     async def x(self) -> Vector:
         """See :attr:`weir.Live.x`."""
-        return await _threads.do(self._system.server, lambda: self._system.x)
+        return await _threads.do(self._system._session.server, lambda: self._system.x)
 
     async def residual_norm(self) -> float:
         """See :attr:`weir.Live.residual_norm`."""
-        return await _threads.do(self._system.server, lambda: self._system.residual_norm)
+        return await _threads.do(self._system._session.server, lambda: self._system.residual_norm)
 
     async def error_bound(self) -> float:
         """See :attr:`weir.Live.error_bound`."""
-        return await _threads.do(self._system.server, lambda: self._system.error_bound)
+        return await _threads.do(self._system._session.server, lambda: self._system.error_bound)
 
     async def error_bound_kind(self) -> str:
         """See :attr:`weir.Live.error_bound_kind`."""
-        return await _threads.do(self._system.server, lambda: self._system.error_bound_kind)
+        return await _threads.do(self._system._session.server, lambda: self._system.error_bound_kind)
 
     async def rounding_limited(self) -> bool:
         """See :attr:`weir.Live.rounding_limited`."""
-        return await _threads.do(self._system.server, lambda: self._system.rounding_limited)
+        return await _threads.do(self._system._session.server, lambda: self._system.rounding_limited)
 
     async def undetermined(self) -> tuple[weir.Undetermined, ...]:
         """See :attr:`weir.Live.undetermined`."""
-        return await _threads.do(self._system.server, lambda: self._system.undetermined)
+        return await _threads.do(self._system._session.server, lambda: self._system.undetermined)
 
     async def states(self) -> AsyncIterator[State]:
         """See :meth:`weir.Live.states`."""

@@ -1,0 +1,39 @@
+"""The modules of the package import each other without cycles."""
+
+import ast
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+import pytest
+import weir
+
+
+def check_acyclic(sources: dict[str, str]) -> None:
+    """Raises CycleError if the modules have an import cycle, including under TYPE_CHECKING or inside functions."""
+
+    def imported(node: ast.AST) -> list[str]:
+        if isinstance(node, ast.Import):
+            return [alias.name for alias in node.names]
+        if isinstance(node, ast.ImportFrom):
+            parent = f"weir.{node.module or ''}".rstrip(".") if node.level else node.module or ""
+            return [name if (name := f"{parent}.{alias.name}") in sources else parent for alias in node.names]
+        return []
+
+    graph = {
+        module: {name for node in ast.walk(ast.parse(source)) for name in imported(node)}
+        for module, source in sources.items()
+    }
+    TopologicalSorter(graph).prepare()
+
+
+def test_the_package_has_no_import_cycle() -> None:
+    files = Path(weir.__file__).parent.glob("*.py")
+    check_acyclic({f"weir.{file.stem}".removesuffix(".__init__"): file.read_text("utf-8") for file in files})
+
+
+@pytest.mark.parametrize(
+    "source", ["if TYPE_CHECKING:\n from weir.a import A", "def f():\n from weir import a", "from . import a", "import weir.a"]
+)
+def test_a_cycle_is_detected(source: str) -> None:
+    with pytest.raises(CycleError):
+        check_acyclic({"weir.a": "from weir.b import B", "weir.b": source})
