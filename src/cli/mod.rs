@@ -18,7 +18,6 @@ macro_rules! complain {
 
 mod address;
 mod analyze;
-mod bench;
 mod bytes;
 mod cluster;
 mod completions;
@@ -64,7 +63,6 @@ enum Command {
     Analyze(analyze::AnalyzeArguments),
     Generate(generate::GenerateArguments),
     Demo(demo::DemoArguments),
-    Bench(bench::BenchArguments),
     Completions(completions::CompletionsArguments),
     Man(man::ManArguments),
 }
@@ -88,7 +86,6 @@ pub fn main() -> ExitCode {
         Command::Analyze(arguments) => analyze::run(&arguments),
         Command::Generate(arguments) => generate::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),
-        Command::Bench(arguments) => bench::run(&arguments),
         Command::Completions(arguments) => completions::run(&arguments, Cli::command()),
         Command::Man(arguments) => man::run(&arguments, Cli::command()),
     }
