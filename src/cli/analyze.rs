@@ -19,7 +19,7 @@ use crate::runtime::system_files::{FileError, read_matrix_file};
 const EXAMPLES: &str = "\
 Examples:
   weir analyze scenarios/systems/case9241pegase.mtx
-  weir analyze A.mtx --picture A.png
+  weir analyze A.mtx --picture A.svg
   weir analyze A.mtx --json | jq '.prospects[] | {method, verdict}'";
 
 /// Find out what a matrix is like and which methods suit it
@@ -36,7 +36,7 @@ pub struct AnalyzeArguments {
     /// Report as one JSON document
     #[arg(long)]
     json: bool,
-    /// Draw the sparsity pattern into this file, .svg or .png
+    /// Draw the sparsity pattern into this file: .svg with labels, or .png without
     #[arg(long, value_name = "FILE")]
     picture: Option<PathBuf>,
 }

@@ -1,11 +1,12 @@
-//! Draws the sparsity pattern of a matrix: squares darker where more entries are, row numbers at the
-//! left, column numbers on top. One layout, two forms: PNG, and SVG with text that can be selected
-//! around the same squares.
+//! Draws the sparsity pattern of a matrix as squares that are darker where there are more entries.
+//! The PNG has only the squares. The SVG embeds that PNG and adds a title, axes and a legend.
 
 mod canvas;
-mod glyphs;
 
 use std::fmt::Write as _;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 
 use crate::cli::text::grouped;
 use crate::layout::sparsity::DensityGrid;
@@ -110,31 +111,9 @@ impl<'a> Picture<'a> {
         canvas
     }
 
-    /// The whole picture as PNG.
+    /// Encodes the pattern, without labels, as PNG.
     pub fn to_png(&self) -> Vec<u8> {
-        let mut canvas = Canvas::blank(self.width(), self.height(), PAPER);
-        canvas.text(LEFT, 18, self.name, 2, INK);
-        canvas.text(LEFT, 44, &self.caption(), 2, FAINT);
-        canvas.fill(LEFT - 1, TOP - 1, self.side() + 2, self.side() + 2, FAINT);
-        canvas.paste(LEFT, TOP, &self.pattern());
-        for (index, offset) in self.ticks() {
-            let label = grouped(index);
-            canvas.fill(LEFT + offset, TOP - 7, 1, 6, FAINT);
-            canvas.fill(LEFT - 7, TOP + offset, 6, 1, FAINT);
-            let width = Canvas::text_width(&label, 1);
-            canvas.text((LEFT + offset).saturating_sub(width / 2), TOP - 18, &label, 1, INK);
-            canvas.text(LEFT - 12 - width, TOP + offset - 3, &label, 1, INK);
-        }
-        let y = TOP + self.side() + 30;
-        if let Some((low, high)) = self.legend() {
-            canvas.text(LEFT, y, low, 2, FAINT);
-            for step in 0..BAR {
-                let shade = step as f64 / (BAR - 1) as f64;
-                canvas.fill(LEFT + 24 + step, y, 1, 14, self.colour(shade));
-            }
-            canvas.text(LEFT + 24 + BAR + 12, y, &high, 2, FAINT);
-        }
-        canvas.to_png()
+        self.pattern().to_png()
     }
 
     /// The whole picture as SVG.
@@ -158,7 +137,7 @@ impl<'a> Picture<'a> {
         let _ = writeln!(
             svg,
             "<image x=\"{LEFT}\" y=\"{TOP}\" width=\"{side}\" height=\"{side}\" style=\"image-rendering:pixelated\" href=\"data:image/png;base64,{}\"/>\n<rect x=\"{LEFT}\" y=\"{TOP}\" width=\"{side}\" height=\"{side}\" fill=\"none\" stroke=\"{}\"/>",
-            base64(&self.pattern().to_png()),
+            BASE64_STANDARD.encode(self.to_png()),
             hex(FAINT)
         );
         for (index, offset) in self.ticks() {
@@ -205,35 +184,11 @@ fn escaped(text: &str) -> String {
     visible.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// RFC 4648, with padding.
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let padded = [group[0], *group.get(1).unwrap_or(&0), *group.get(2).unwrap_or(&0)];
-        let bits = u32::from_be_bytes([0, padded[0], padded[1], padded[2]]);
-        for digit in 0..4 {
-            match digit <= group.len() {
-                true => text.push(char::from(DIGITS[(bits >> (18 - 6 * digit) & 63) as usize])),
-                false => text.push('='),
-            }
-        }
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use weir_solver::gallery::poisson_2d;
 
     use super::*;
-
-    #[test]
-    fn base64_pads_as_the_standard_shows() {
-        for (bytes, text) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foobar", "Zm9vYmFy")] {
-            assert_eq!(base64(bytes.as_bytes()), text);
-        }
-    }
 
     #[test]
     fn ticks_are_round_and_lie_inside() {

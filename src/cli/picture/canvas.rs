@@ -1,6 +1,4 @@
-//! Pixels: rectangles, letters, PNG.
-
-use super::glyphs;
+//! An RGB image that is filled with rectangles and encoded as PNG.
 
 /// Red, green, blue.
 pub type Colour = [u8; 3];
@@ -24,31 +22,6 @@ impl Canvas {
                 self.pixels[line * self.width + x..line * self.width + right].fill(colour);
             }
         }
-    }
-
-    /// Copies a smaller canvas that fits.
-    pub fn paste(&mut self, x: usize, y: usize, other: &Self) {
-        for line in 0..other.height {
-            let to = (y + line) * self.width + x;
-            self.pixels[to..to + other.width]
-                .copy_from_slice(&other.pixels[line * other.width..(line + 1) * other.width]);
-        }
-    }
-
-    /// Writes from the upper left corner, each dot `size` pixels; what does not fit is cut off.
-    pub fn text(&mut self, x: usize, y: usize, text: &str, size: usize, colour: Colour) {
-        for (at, letter) in text.chars().enumerate() {
-            let left = x + at * glyphs::ADVANCE * size;
-            for (line, dots) in glyphs::of(letter).into_iter().enumerate() {
-                for column in (0..glyphs::WIDTH).filter(|column| dots >> (4 - column) & 1 == 1) {
-                    self.fill(left + column * size, y + line * size, size, size, colour);
-                }
-            }
-        }
-    }
-
-    pub fn text_width(text: &str, size: usize) -> usize {
-        text.chars().count() * glyphs::ADVANCE * size
     }
 
     #[cfg(test)]
