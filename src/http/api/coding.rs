@@ -1,111 +1,46 @@
-//! Streams under a content coding (RFC 9110 §8.4), written out with every chunk, so that no frame waits in
-//! an encoder for the next.
+//! Gzip compression of streams (RFC 9110 §8.4). The encoder is flushed after every chunk, so that a
+//! frame never waits for the next one.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use actix_web::HttpRequest;
 use actix_web::http::header::ACCEPT_ENCODING;
-use brotli::CompressorWriter;
-use brotli::enc::BrotliEncoderParams;
+use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use crate::http::request::negotiation::{header_list, preferred};
 
-/// Windows of 128 KiB hold several frames, whose likeness is what there is to gain; larger ones cost each
-/// of a thousand streams megabytes.
-const WINDOW_BITS: u8 = 17;
-/// Fast levels: a stream is made while its client waits.
-const ZSTD_LEVEL: i32 = 1;
-const BROTLI_QUALITY: i32 = 3;
-const BROTLI_BUFFER: usize = 4 << 10;
+const INFALLIBLE: &str = "writing to a Vec cannot fail";
 
-/// The codings that are offered, the best first.
-const OFFERS: [&str; 4] = ["zstd", "br", "gzip", "identity"];
-
-/// Turns a stream into a coding, piece by piece. Holds less than a megabyte.
-pub enum StreamCoder {
-    Zstd(zstd::stream::write::Encoder<'static, Vec<u8>>),
-    Brotli(Box<CompressorWriter<Vec<u8>>>),
-    Gzip(GzEncoder<Vec<u8>>),
-}
+/// Compresses a stream chunk by chunk. Uses less than a megabyte.
+pub struct StreamCoder(GzEncoder<Vec<u8>>);
 
 impl StreamCoder {
-    /// The coding that the client likes best; `None` where that is none, or none that there is.
-    ///
-    /// # Errors
-    /// There is no memory for the encoder.
-    pub fn for_client(request: &HttpRequest) -> io::Result<Option<Self>> {
-        // A client that says nothing may not know any.
+    /// The value of `Content-Encoding`.
+    pub const NAME: &str = "gzip";
+
+    /// Returns an encoder if the client asks for gzip and does not prefer an uncompressed stream.
+    pub fn for_client(request: &HttpRequest) -> Option<Self> {
         let accepted = header_list(request.headers(), ACCEPT_ENCODING)
-            .filter(|accepted| !accepted.trim().is_empty());
-        let Some(accepted) = accepted else { return Ok(None) };
-        Self::new(preferred(Some(&accepted), &OFFERS).unwrap_or("identity"))
+            .filter(|accepted| !accepted.trim().is_empty())?;
+        let coding = preferred(Some(&accepted), &[Self::NAME, "identity"])?;
+        (coding == Self::NAME).then(Self::new)
     }
 
-    fn new(name: &str) -> io::Result<Option<Self>> {
-        Ok(match name {
-            "zstd" => {
-                let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
-                encoder.window_log(u32::from(WINDOW_BITS))?;
-                Some(Self::Zstd(encoder))
-            }
-            "br" => {
-                let parameters = BrotliEncoderParams {
-                    quality: BROTLI_QUALITY,
-                    lgwin: i32::from(WINDOW_BITS),
-                    ..BrotliEncoderParams::default()
-                };
-                let encoder = CompressorWriter::with_params(Vec::new(), BROTLI_BUFFER, &parameters);
-                Some(Self::Brotli(Box::new(encoder)))
-            }
-            "gzip" => Some(Self::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::fast()))),
-            _ => None,
-        })
+    fn new() -> Self {
+        // The client waits while its stream is compressed.
+        Self(GzEncoder::new(Vec::new(), Compression::fast()))
     }
 
-    /// As it stands in `Content-Encoding`.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Zstd(_) => "zstd",
-            Self::Brotli(_) => "br",
-            Self::Gzip(_) => "gzip",
-        }
+    /// Compresses `piece`. The result can be decoded without the bytes that follow it.
+    pub fn encode(&mut self, piece: &[u8]) -> Vec<u8> {
+        self.0.write_all(piece).and_then(|()| self.0.flush()).expect(INFALLIBLE);
+        std::mem::take(self.0.get_mut())
     }
 
-    /// The coding of `piece`, which is readable without what comes after it.
-    ///
-    /// # Errors
-    /// There is no memory for it.
-    pub fn encode(&mut self, piece: &[u8]) -> io::Result<Vec<u8>> {
-        Ok(match self {
-            Self::Zstd(encoder) => {
-                encoder.write_all(piece)?;
-                encoder.flush()?;
-                std::mem::take(encoder.get_mut())
-            }
-            Self::Brotli(encoder) => {
-                encoder.write_all(piece)?;
-                encoder.flush()?;
-                std::mem::take(encoder.get_mut())
-            }
-            Self::Gzip(encoder) => {
-                encoder.write_all(piece)?;
-                encoder.flush()?;
-                std::mem::take(encoder.get_mut())
-            }
-        })
-    }
-
-    /// What ends the stream.
-    ///
-    /// # Errors
-    /// There is no memory for it.
-    pub fn finish(self) -> io::Result<Vec<u8>> {
-        match self {
-            Self::Zstd(encoder) => encoder.finish(),
-            Self::Brotli(encoder) => Ok(encoder.into_inner()),
-            Self::Gzip(encoder) => encoder.finish(),
-        }
+    /// Returns the gzip trailer.
+    pub fn finish(self) -> Vec<u8> {
+        self.0.finish().expect(INFALLIBLE)
     }
 }
 
@@ -117,13 +52,9 @@ mod tests {
 
     use super::*;
 
-    /// What can be read of a stream that may not have ended yet.
-    fn decoded(name: &str, stream: &[u8]) -> Vec<u8> {
-        let mut decoder: Box<dyn Read> = match name {
-            "zstd" => Box::new(zstd::stream::read::Decoder::new(stream).unwrap()),
-            "br" => Box::new(brotli::Decompressor::new(stream, 4_096)),
-            _ => Box::new(flate2::read::GzDecoder::new(stream)),
-        };
+    /// Decodes as much as possible of a stream that may be incomplete.
+    fn decoded(stream: &[u8]) -> Vec<u8> {
+        let mut decoder = flate2::read::GzDecoder::new(stream);
         let mut text = Vec::new();
         let mut byte = [0];
         while let Ok(1) = decoder.read(&mut byte) {
@@ -139,28 +70,23 @@ mod tests {
         fn every_piece_is_readable_as_soon_as_it_is_written(
             pieces in prop::collection::vec(prop::collection::vec(0_u8..40, 1..3_000), 1..6),
         ) {
-            for name in ["zstd", "br", "gzip"] {
-                let mut coder = StreamCoder::new(name).unwrap().unwrap();
-                prop_assert_eq!(coder.name(), name);
-                let (mut text, mut stream) = (Vec::new(), Vec::new());
-                for piece in &pieces {
-                    text.extend_from_slice(piece);
-                    stream.extend(coder.encode(piece).unwrap());
-                    prop_assert_eq!(decoded(name, &stream), text.clone());
-                }
-                stream.extend(coder.finish().unwrap());
-                prop_assert_eq!(decoded(name, &stream), text);
+            let mut coder = StreamCoder::new();
+            let (mut text, mut stream) = (Vec::new(), Vec::new());
+            for piece in &pieces {
+                text.extend_from_slice(piece);
+                stream.extend(coder.encode(piece));
+                prop_assert_eq!(decoded(&stream), text.clone());
             }
+            stream.extend(coder.finish());
+            prop_assert_eq!(decoded(&stream), text);
         }
     }
 
     #[test]
-    fn frames_that_are_alike_become_much_shorter() {
+    fn similar_frames_compress_well() {
         let frame = br#"{"type":"heartbeat","session_id":"018f","sequence":17,"iteration":3}"#;
-        for name in ["zstd", "br", "gzip"] {
-            let mut coder = StreamCoder::new(name).unwrap().unwrap();
-            let length: usize = (0..100).map(|_| coder.encode(frame).unwrap().len()).sum();
-            assert!(3 * length < 100 * frame.len(), "{name}: {length}");
-        }
+        let mut coder = StreamCoder::new();
+        let length: usize = (0..100).map(|_| coder.encode(frame).len()).sum();
+        assert!(3 * length < 100 * frame.len(), "{length}");
     }
 }

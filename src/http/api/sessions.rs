@@ -134,7 +134,7 @@ async fn follow(
     let frames = access.node.subscribe(session, options.include_solution, from, &socket).await?;
     let flush_interval = options.flush_interval;
     let listening = Listening { session, frames, format, flush_interval, place };
-    stream_response(&request, listening, &access)
+    Ok(stream_response(&request, listening, &access))
 }
 
 /// `GET /api/v1/status/{id}` and `GET /api/v1/sessions/{id}`.

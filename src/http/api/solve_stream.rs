@@ -50,7 +50,7 @@ pub async fn solve_stream(
         };
     };
     let listening = Listening { session, frames, format, flush_interval, place };
-    stream_response(&request, listening, &access)
+    Ok(stream_response(&request, listening, &access))
 }
 
 /// Opens a prepared session.

@@ -15,7 +15,6 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::http::access::{Access, StreamPlace};
 use crate::http::api::coding::StreamCoder;
-use crate::http::error::HttpProblem;
 use crate::http::transport::abortable_body::AbortableBody;
 use crate::http::transport::connection::{Connection, ConnectionShare};
 use crate::http::transport::flush::FlushTimer;
@@ -27,7 +26,6 @@ use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::{End, Frame, FrameBody};
 use crate::protocol::frame_text::{FrameText, shared_text};
-use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::sse;
 use crate::protocol::stream_format::StreamFormat;
 use crate::runtime::clock::Clock;
@@ -68,19 +66,14 @@ pub struct Listening {
     pub place: Option<StreamPlace>,
 }
 
-/// The response that streams a session to the client of `request`, in the content coding that it likes best.
-///
-/// # Errors
-/// 503 when there is no memory for that coding.
+/// Returns the response that streams a session, compressed if the client asks for that.
 pub fn stream_response(
     request: &HttpRequest,
     listening: Listening,
     access: &Access,
-) -> Result<HttpResponse, HttpProblem> {
-    let coder = StreamCoder::for_client(request).map_err(|fault| {
-        Problem::new(ProblemKind::ServerMemory, format!("no stream can be encoded: {fault}"))
-    })?;
-    let coding = coder.as_ref().map(StreamCoder::name);
+) -> HttpResponse {
+    let coder = StreamCoder::for_client(request);
+    let coding = coder.as_ref().map(|_| StreamCoder::NAME);
     let Listening { session, frames, format, flush_interval, place } = listening;
     let (content_type, start) = match format {
         StreamFormat::Sse => ("text/event-stream", sse::STREAM_START),
@@ -113,13 +106,13 @@ pub fn stream_response(
     if let Some(coding) = coding {
         response.insert_header((CONTENT_ENCODING, coding));
     }
-    Ok(response
+    response
         .content_type(content_type)
         .insert_header(("cache-control", "no-store, no-transform"))
         .insert_header(("x-accel-buffering", "no"))
         .insert_header(("vary", "Accept, Accept-Encoding"))
         .insert_header(("weir-session-id", session.to_string()))
-        .streaming(body))
+        .streaming(body)
 }
 
 impl Pump for FramePump {
@@ -148,7 +141,7 @@ impl Pump for FramePump {
             }
             if self.ended {
                 return match self.gathered.is_empty() {
-                    true => Poll::Ready(self.coder.take().map(|coder| Ok(coder.finish()?.into()))),
+                    true => Poll::Ready(self.coder.take().map(|coder| Ok(coder.finish().into()))),
                     false => self.chunk(),
                 };
             }
@@ -234,7 +227,7 @@ impl FramePump {
         if let Some(coder) = &mut self.coder {
             let encoded = coder.encode(&self.gathered);
             self.gathered.clear();
-            return Poll::Ready(Some(encoded.map(Bytes::from)));
+            return Poll::Ready(Some(Ok(encoded.into())));
         }
         let capacity = self.gathered.len().min(CHUNK_BYTES) + CHUNK_BYTES / 16;
         let chunk = std::mem::replace(&mut self.gathered, Vec::with_capacity(capacity));

@@ -89,14 +89,13 @@ mod tests {
 
     #[test]
     fn codings_are_chosen_the_same_way() {
-        let offers = ["zstd", "br", "gzip", "identity"];
+        let offers = ["gzip", "identity"];
         for (accept, expected) in [
-            ("gzip, deflate, br, zstd", Some("zstd")),
-            ("gzip, deflate", Some("gzip")),
-            ("br;q=0.9, gzip", Some("gzip")),
-            ("*", Some("zstd")),
+            ("deflate, gzip, br, zstd", Some("gzip")),
+            ("gzip;q=0.9, identity", Some("identity")),
+            ("*", Some("gzip")),
             ("*;q=0.1, identity", Some("identity")),
-            ("zstd;q=0, br;q=0.0, *", Some("gzip")),
+            ("gzip;q=0.0, *", Some("identity")),
             ("deflate", None),
         ] {
             assert_eq!(preferred(Some(accept), &offers), expected, "{accept}");

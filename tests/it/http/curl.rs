@@ -116,27 +116,21 @@ fn compressed_frames_are_readable_as_soon_as_they_are_sent() {
     let opened = post_json(server.address, "/api/v1/sessions", &body).json();
     let session = opened["session_id"].as_str().unwrap();
     let url = server.url(&format!("/api/v1/sessions/{session}/stream"));
-    for coding in ["zstd", "br", "gzip"] {
-        let mut curl = Command::new("curl")
-            .args(["--silent", "--no-buffer", "--compressed", "--include", &url])
-            .args(["-H", &format!("accept-encoding: {coding}")])
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("curl is installed");
-        let mut lines = BufReader::new(curl.stdout.take().unwrap()).lines().map(Result::unwrap);
-        let head: Vec<String> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
-        assert!(head.contains(&format!("content-encoding: {coding}")), "{head:?}");
-        assert!(
-            head.iter().any(|line| line.starts_with("vary: Accept, Accept-Encoding")),
-            "{head:?}"
-        );
-        // The session lives on, and nothing follows the solution until somebody changes something.
-        let mut frames = lines.map(|line| serde_json::from_str::<Value>(&line).unwrap());
-        let solution = frames.find(|frame| frame["type"] == "solution").unwrap();
-        assert_eq!(solution["x"].as_array().unwrap().len(), 400);
-        curl.kill().unwrap();
-        curl.wait().unwrap();
-    }
+    let mut curl = Command::new("curl")
+        .args(["--silent", "--no-buffer", "--compressed", "--include", &url])
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("curl is installed");
+    let mut lines = BufReader::new(curl.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let head: Vec<String> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
+    assert!(head.iter().any(|line| line == "content-encoding: gzip"), "{head:?}");
+    assert!(head.iter().any(|line| line.starts_with("vary: Accept, Accept-Encoding")), "{head:?}");
+    // The session lives on, and nothing follows the solution until somebody changes something.
+    let mut frames = lines.map(|line| serde_json::from_str::<Value>(&line).unwrap());
+    let solution = frames.find(|frame| frame["type"] == "solution").unwrap();
+    assert_eq!(solution["x"].as_array().unwrap().len(), 400);
+    curl.kill().unwrap();
+    curl.wait().unwrap();
 }
 
 #[test]
@@ -144,12 +138,9 @@ fn a_compressed_stream_ends_as_its_coding_does() {
     let server = TestServer::start();
     let url = server.url("/api/v1/solve-stream");
     let plain = frames(&curl(&["-d", MENDED, "-H", "content-type: application/json", &url]));
-    for coding in ["zstd", "br", "gzip"] {
-        let coded = format!("accept-encoding: {coding}");
-        let kind = "content-type: application/json";
-        let coded = curl(&["--compressed", "-d", MENDED, "-H", kind, "-H", &coded, &url]);
-        let coded = frames(&coded);
-        assert_eq!(coded.len(), plain.len(), "{coding}");
-        assert_eq!(coded.last().unwrap()["reason"], "converged");
-    }
+    let kind = "content-type: application/json";
+    let coded = curl(&["--compressed", "-d", MENDED, "-H", kind, &url]);
+    let coded = frames(&coded);
+    assert_eq!(coded.len(), plain.len());
+    assert_eq!(coded.last().unwrap()["reason"], "converged");
 }
