@@ -2,25 +2,16 @@
 
 use std::time::Duration;
 
-/// Reads a number with one of the units `us`, `ms`, `s`, `m`, `h`.
+/// Parses a duration in jiff's "friendly" format, with units from nanoseconds to hours.
 ///
 /// # Errors
-/// A sentence for people, which says what was expected.
+/// Returns a message that says what was expected.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let at = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(at);
-    let seconds = match unit {
-        "us" => 1e-6,
-        "ms" => 1e-3,
-        "s" => 1.0,
-        "m" | "min" => 60.0,
-        "h" => 3_600.0,
-        "" => return Err("expected a unit: us, ms, s, m or h".to_owned()),
-        other => return Err(format!("unknown unit `{other}`, expected us, ms, s, m or h")),
-    };
-    let number: f64 = number.trim().parse().map_err(|_| format!("`{number}` is not a number"))?;
-    Duration::try_from_secs_f64(number * seconds)
-        .map_err(|_| "expected a duration that is not negative and not endless".to_owned())
+    let signed = text.parse::<jiff::SignedDuration>().ok();
+    signed.and_then(|signed| Duration::try_from(signed).ok()).ok_or_else(|| {
+        "expected a non-negative duration with a unit (us, ms, s, m or h), such as `1.5s`"
+            .to_owned()
+    })
 }
 
 #[cfg(test)]
@@ -36,6 +27,8 @@ mod tests {
         check("250ms", Some(Duration::from_millis(250)));
         check("1.5s", Some(Duration::from_millis(1_500)));
         check("2m", Some(Duration::from_secs(120)));
+        check("2 min", Some(Duration::from_secs(120)));
+        check("1h 30m", Some(Duration::from_secs(5_400)));
         check("0s", Some(Duration::ZERO));
         for text in ["", "5", "-1s", "ms", "1 fortnight", "infs", "1e300h", "NaNs"] {
             check(text, None);

@@ -7,6 +7,8 @@ use std::time::Duration;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use crate::protocol::duration::parse_duration;
+
 /// A length of time of at least one nanosecond's grain, written with its unit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ScenarioDuration(pub Duration);
@@ -27,10 +29,8 @@ impl std::str::FromStr for ScenarioDuration {
     type Err = DurationError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let error = || DurationError { found: text.to_owned() };
-        let signed: jiff::SignedDuration = text.parse().map_err(|_| error())?;
-        let duration = Duration::try_from(signed).map_err(|_| error())?;
-        if duration <= LONGEST { Ok(Self(duration)) } else { Err(error()) }
+        let duration = parse_duration(text).ok().filter(|duration| *duration <= LONGEST);
+        duration.map(Self).ok_or_else(|| DurationError { found: text.to_owned() })
     }
 }
 
