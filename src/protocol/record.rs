@@ -7,7 +7,6 @@ mod feeds;
 pub use feeds::{feed_update_from_bytes, feed_update_to_bytes, split_cursors, with_cursors};
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -85,7 +84,8 @@ pub enum RecordFault {
     Unreadable(String),
 }
 
-const FORMAT: u8 = 3;
+/// Increment this whenever the layout of a record changes. Records of other formats are rejected.
+const FORMAT: u8 = 4;
 const SESSION: u8 = b's';
 const UPDATES: u8 = b'u';
 const CLOSING: u8 = b'c';
@@ -96,6 +96,7 @@ const HEAD_BYTES: usize = 2 + DIGEST_BYTES;
 #[derive(Serialize, Deserialize)]
 struct SessionText<'a> {
     session: u128,
+    tenant: Cow<'a, str>,
     opened_at: i64,
     is_attached: bool,
     options: OptionsText<'a>,
@@ -109,30 +110,8 @@ struct SessionText<'a> {
     numbers: Vec<(Cow<'a, str>, u64, Counted)>,
     forgotten: Vec<(Cow<'a, str>, Forgotten)>,
     ids: Cow<'a, RecentIds>,
-}
-
-/// What follows the tenant, as MessagePack with named members, so that more can be added. It is left out where all have
-/// their defaults: a node of an earlier version then reads the record, and refuses one that it would misunderstand.
-#[derive(Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Additions<'a> {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    feeds: Vec<FeedCursor>,
-    swarm_enabled: bool,
-    cost_aggregation: CostAggregation,
     reports: Cow<'a, Reports>,
-    /// Absent if it has its default.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    update_tolerance: Option<f64>,
     epochs: Cow<'a, EpochHistory>,
-}
-
-/// The same behind a record of updates.
-#[derive(Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct UpdateAdditions<'a> {
-    /// By the versions that they made.
-    reports: BTreeMap<SystemVersion, Cow<'a, CostReport>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -140,6 +119,7 @@ struct OptionsText<'a> {
     method: Cow<'a, str>,
     preconditioner: Option<Cow<'a, str>>,
     tolerance: f64,
+    update_tolerance: f64,
     iterations_max: u64,
     damping: f64,
     sweep: Cow<'a, str>,
@@ -158,22 +138,26 @@ struct StreamText {
     flush_interval: Option<Duration>,
     linger: Option<Duration>,
     live: bool,
+    feeds: Vec<FeedCursor>,
+    cost_aggregation: CostAggregation,
+    swarm_enabled: bool,
     verification_enabled: bool,
     verification_interval: NonZeroU64,
 }
 
 #[derive(Serialize, Deserialize)]
-struct UpdatesText {
+struct UpdatesText<'a> {
     session: u128,
-    updates: Vec<UpdateText>,
+    updates: Vec<UpdateText<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct UpdateText {
+struct UpdateText<'a> {
     version: u64,
     source: Option<UpdateSource>,
     rhs: Vec<EditText<u64>>,
     entries: Vec<EditText<(u64, u64)>>,
+    report: Option<Cow<'a, CostReport>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -216,6 +200,7 @@ impl SessionRecord {
         let forgotten = forgotten.collect();
         let text = SessionText {
             session: session.bits(),
+            tenant: tenant.as_str().into(),
             opened_at: opened_at.unix_microseconds,
             is_attached: *is_attached,
             options: OptionsText::of(options),
@@ -229,19 +214,10 @@ impl SessionRecord {
             numbers,
             forgotten,
             ids: Cow::Borrowed(accepted.ids()),
-        };
-        let room = 16 * matrix.nnz() + 24 * rhs.len() + 1_024;
-        let update_tolerance = self.options.update_tolerance;
-        let is_default = update_tolerance == SolveOptions::default().update_tolerance;
-        let additions = Additions {
-            update_tolerance: (!is_default).then_some(update_tolerance),
-            feeds: stream.feeds.clone(),
-            swarm_enabled: stream.swarm_enabled,
-            cost_aggregation: stream.cost_aggregation,
             reports: Cow::Borrowed(reports),
             epochs: Cow::Borrowed(epochs),
         };
-        sealed_with(SESSION, &(text, tenant.as_str()), &additions, room)
+        sealed(SESSION, &text, 16 * matrix.nnz() + 24 * rhs.len() + 1_024)
     }
 
     /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(nnz).
@@ -249,16 +225,10 @@ impl SessionRecord {
     /// # Errors
     /// See [`RecordFault`].
     pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Self, RecordFault> {
-        let (text, rest): (SessionText<'_>, _) = opened_in_part(SESSION, bytes)?;
+        let text: SessionText<'_> = opened(SESSION, bytes)?;
         if text.session != session.bits() {
             return Err(RecordFault::Misplaced);
         }
-        let (tenant, rest) = match rest {
-            // As it was written before there were tenants.
-            [] => (Tenant::default(), rest),
-            rest => read_first(rest).map(|(name, rest)| (Tenant::new(name), rest))?,
-        };
-        let mut additions: Additions<'_> = additions_of(rest)?;
         let n = text.rhs.len();
         let [pointers, indices] = [text.pointers, text.indices].map(Cow::into_owned);
         let matrix = CsrMatrix::try_new((n, n), pointers, indices, text.values.into_owned());
@@ -275,16 +245,16 @@ impl SessionRecord {
             x,
             version: SystemVersion(text.version),
             accepted: AcceptedUpdates::of(numbers, forgotten, text.ids.into_owned()),
-            reports: std::mem::take(&mut additions.reports).into_owned(),
+            reports: text.reports.into_owned(),
         };
         Ok(Self {
             session,
-            tenant,
+            tenant: Tenant::new(&text.tenant),
             opened_at: Timestamp { unix_microseconds: text.opened_at },
             is_attached: text.is_attached,
-            options: text.options.read(additions.update_tolerance)?,
-            stream: text.stream.read(&additions),
-            epochs: additions.epochs.into_owned(),
+            options: text.options.read()?,
+            stream: text.stream.read(),
+            epochs: text.epochs.into_owned(),
             checkpoint,
         })
     }
@@ -324,17 +294,8 @@ impl UpdateRecord {
     /// Updates of one session that came one after the other, as one record. O(edits).
     pub fn to_bytes(session: SessionId, updates: &[Self]) -> Vec<u8> {
         let edits: usize = updates.iter().map(|update| update.delta.len()).sum();
-        let reports = updates
-            .iter()
-            .filter_map(|it| Some((it.version, Cow::Borrowed(it.report.as_deref()?))));
-        let additions = UpdateAdditions { reports: reports.collect() };
         let updates = updates.iter().map(UpdateText::of).collect();
-        sealed_with(
-            UPDATES,
-            &UpdatesText { session: session.bits(), updates },
-            &additions,
-            24 * edits + 64,
-        )
+        sealed(UPDATES, &UpdatesText { session: session.bits(), updates }, 24 * edits + 64)
     }
 
     /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(edits).
@@ -342,17 +303,11 @@ impl UpdateRecord {
     /// # Errors
     /// See [`RecordFault`].
     pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Vec<Self>, RecordFault> {
-        let (text, rest): (UpdatesText, _) = opened_in_part(UPDATES, bytes)?;
+        let text: UpdatesText<'_> = opened(UPDATES, bytes)?;
         if text.session != session.bits() {
             return Err(RecordFault::Misplaced);
         }
-        let UpdateAdditions { mut reports } = additions_of(rest)?;
-        let read = |text: UpdateText| {
-            let report =
-                reports.remove(&SystemVersion(text.version)).map(|it| Box::new(it.into_owned()));
-            Ok(Self { report, ..text.read()? })
-        };
-        text.updates.into_iter().map(read).collect()
+        text.updates.into_iter().map(UpdateText::read).collect()
     }
 }
 
@@ -367,38 +322,8 @@ fn sealed(kind: u8, payload: &impl Serialize, room: usize) -> Vec<u8> {
     record
 }
 
-/// The same with additions behind the payload, unless all of them have their defaults.
-fn sealed_with<A: Serialize + Default + PartialEq>(
-    kind: u8,
-    payload: &impl Serialize,
-    additions: &A,
-    room: usize,
-) -> Vec<u8> {
-    if *additions == A::default() {
-        return sealed(kind, payload, room);
-    }
-    let additions = rmp_serde::to_vec_named(additions).expect("a Vec takes everything");
-    sealed(kind, &(payload, serde_bytes::Bytes::new(&additions)), room + additions.len())
-}
-
-/// The additions in the bytes that follow a payload.
-fn additions_of<'a, A: Deserialize<'a> + Default>(rest: &'a [u8]) -> Result<A, RecordFault> {
-    match rest {
-        [] => Ok(A::default()),
-        rest => rmp_serde::from_slice(whole(read_first(rest)?)?)
-            .map_err(|fault| RecordFault::Unreadable(fault.to_string())),
-    }
-}
-
+/// Checks the format, digest and kind of a record, and decodes its payload.
 fn opened<'a, T: Deserialize<'a>>(kind: u8, record: &'a [u8]) -> Result<T, RecordFault> {
-    whole(opened_in_part(kind, record)?)
-}
-
-/// The first part of a payload, and the bytes that follow it.
-fn opened_in_part<'a, T: Deserialize<'a>>(
-    kind: u8,
-    record: &'a [u8],
-) -> Result<(T, &'a [u8]), RecordFault> {
     if record.is_empty() {
         return Err(RecordFault::Lost);
     }
@@ -414,15 +339,8 @@ fn opened_in_part<'a, T: Deserialize<'a>>(
     if record[1] != kind {
         return Err(RecordFault::Misplaced);
     }
-    read_first(&record[HEAD_BYTES..])
-}
-
-fn read_first<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), RecordFault> {
-    postcard::take_from_bytes(bytes).map_err(|fault| RecordFault::Unreadable(fault.to_string()))
-}
-
-/// What was read, if nothing follows it.
-fn whole<T>((value, rest): (T, &[u8])) -> Result<T, RecordFault> {
+    let (value, rest) = postcard::take_from_bytes(&record[HEAD_BYTES..])
+        .map_err(|fault| RecordFault::Unreadable(fault.to_string()))?;
     match rest.is_empty() {
         true => Ok(value),
         false => Err(RecordFault::Unreadable(format!("{} bytes too many", rest.len()))),
@@ -444,7 +362,7 @@ impl OptionsText<'_> {
             method,
             preconditioner,
             tolerance,
-            update_tolerance: _,
+            update_tolerance,
             iterations_max,
             damping,
             sweep,
@@ -456,6 +374,7 @@ impl OptionsText<'_> {
             method: method.as_str().into(),
             preconditioner: preconditioner.map(|name| name.as_str().into()),
             tolerance,
+            update_tolerance,
             iterations_max,
             damping,
             sweep: sweep.as_str().into(),
@@ -465,7 +384,7 @@ impl OptionsText<'_> {
         }
     }
 
-    fn read(self, update_tolerance: Option<f64>) -> Result<SolveOptions, RecordFault> {
+    fn read(self) -> Result<SolveOptions, RecordFault> {
         fn named<T: std::str::FromStr<Err: ToString>>(name: &str) -> Result<T, RecordFault> {
             name.parse().map_err(|fault: T::Err| RecordFault::Unreadable(fault.to_string()))
         }
@@ -474,7 +393,7 @@ impl OptionsText<'_> {
             method: named(&self.method)?,
             preconditioner,
             tolerance: self.tolerance,
-            update_tolerance: update_tolerance.unwrap_or(SolveOptions::default().update_tolerance),
+            update_tolerance: self.update_tolerance,
             iterations_max: self.iterations_max,
             damping: self.damping,
             sweep: named(&self.sweep)?,
@@ -495,9 +414,9 @@ impl StreamText {
             flush_interval,
             linger,
             live,
-            feeds: _,
-            cost_aggregation: _,
-            swarm_enabled: _,
+            ref feeds,
+            cost_aggregation,
+            swarm_enabled,
             verification_enabled,
             verification_interval,
         } = stream;
@@ -515,12 +434,15 @@ impl StreamText {
             flush_interval,
             linger,
             live,
+            feeds: feeds.clone(),
+            cost_aggregation,
+            swarm_enabled,
             verification_enabled,
             verification_interval,
         }
     }
 
-    fn read(self, additions: &Additions<'_>) -> StreamOptions {
+    fn read(self) -> StreamOptions {
         StreamOptions {
             time_budget: self.time_budget,
             x_partial_max: self.x_partial_max.map_or(XPartialMax::All, XPartialMax::AtMost),
@@ -529,18 +451,18 @@ impl StreamText {
             flush_interval: self.flush_interval,
             linger: self.linger,
             live: self.live,
-            feeds: additions.feeds.clone(),
-            cost_aggregation: additions.cost_aggregation,
-            swarm_enabled: additions.swarm_enabled,
+            feeds: self.feeds,
+            cost_aggregation: self.cost_aggregation,
+            swarm_enabled: self.swarm_enabled,
             verification_enabled: self.verification_enabled,
             verification_interval: self.verification_interval,
         }
     }
 }
 
-impl UpdateText {
-    fn of(update: &UpdateRecord) -> Self {
-        let UpdateRecord { delta, report: _, source, version } = update;
+impl<'a> UpdateText<'a> {
+    fn of(update: &'a UpdateRecord) -> Self {
+        let UpdateRecord { delta, report, source, version } = update;
         let rhs = delta.rhs().iter().map(|edit| EditText {
             place: edit.place.row as u64,
             change: ChangeText::of(edit.change),
@@ -556,6 +478,7 @@ impl UpdateText {
             source: source.clone(),
             rhs: rhs.collect(),
             entries: entries.collect(),
+            report: report.as_deref().map(Cow::Borrowed),
         }
     }
 
@@ -572,7 +495,8 @@ impl UpdateText {
             delta.edit_entry(index(row)?, index(col)?, change.read(), old_value);
         }
         let version = SystemVersion(self.version);
-        Ok(UpdateRecord { delta, report: None, source: self.source, version })
+        let report = self.report.map(|report| Box::new(report.into_owned()));
+        Ok(UpdateRecord { delta, report, source: self.source, version })
     }
 }
 
@@ -668,30 +592,15 @@ mod tests {
         assert_eq!(read.accepted, written.accepted);
     }
 
-    /// Whoever changes the format gives it the next number, and keeps a reader for the one before: servers of two versions
-    /// share a store while a swarm is upgraded.
     #[test]
-    fn records_of_the_format_in_use_are_read_by_every_later_version() {
-        let session = include_bytes!("../../tests/it/cases/records/session-3");
-        let update = include_bytes!("../../tests/it/cases/records/updates-3");
-        let id = record().session;
-        let read = SessionRecord::from_bytes(id, session).unwrap();
-        assert_eq!((read.options, read.stream), (record().options, record().stream));
-        assert_eq!(read.checkpoint.rhs, record().checkpoint.rhs);
-        assert_eq!(read.checkpoint.accepted, record().checkpoint.accepted);
-        assert_eq!(UpdateRecord::from_bytes(id, update), Ok(updates()));
-    }
-
-    #[test]
-    fn a_record_from_before_there_were_tenants_is_that_of_the_usual_one() {
-        let record = SessionRecord { tenant: Tenant::default(), ..record() };
-        let mut bytes = record.to_bytes();
-        // Its name and the length of that came last.
-        bytes.truncate(bytes.len() - 1 - record.tenant.as_str().len());
-        let digest = digest_of(&bytes);
-        bytes[2..HEAD_BYTES].copy_from_slice(&digest);
-        let read = SessionRecord::from_bytes(record.session, &bytes).unwrap();
-        assert_eq!((read.tenant, read.checkpoint.x), (Tenant::default(), record.checkpoint.x));
+    fn a_record_of_another_format_is_rejected() {
+        let record = record();
+        for found in [FORMAT - 1, FORMAT + 1] {
+            let mut bytes = record.to_bytes();
+            bytes[0] = found;
+            let read = SessionRecord::from_bytes(record.session, &bytes);
+            assert_eq!(read.err(), Some(RecordFault::Format { found }));
+        }
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub fn feed_update_to_bytes(delta: &CostDelta, source: Option<&UpdateSource>) ->
 pub fn feed_update_from_bytes(
     bytes: &[u8],
 ) -> Result<(CostDelta, Option<UpdateSource>), RecordFault> {
-    let update = opened::<UpdateText>(FEED_UPDATE, bytes)?.read()?;
+    let update = opened::<UpdateText<'_>>(FEED_UPDATE, bytes)?.read()?;
     Ok((update.delta, update.source))
 }
 
