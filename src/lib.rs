@@ -18,9 +18,3 @@ pub mod session;
 pub mod simulation;
 pub mod stream;
 pub mod swarm;
-
-/// Vectors of a solve that ends are taken up by the next one instead of going back to the kernel and
-/// coming again page by page; requests allocate on one thread and free on another.
-/// It took a fifth off a short solve. It costs a body of 50 MB up to half its size more at the peak.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -16,6 +16,10 @@ use std::time::Duration;
 
 use weir::runtime::clock::Clock;
 
+/// The allocator of the `weir` binary.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Something to be timed.
 pub struct Contender<'a> {
     pub name: String,

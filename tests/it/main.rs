@@ -36,3 +36,7 @@ mod support;
 mod systems;
 mod terminal;
 mod wire;
+
+/// The allocator of the `weir` binary, because tests measure the memory of in-process servers.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
