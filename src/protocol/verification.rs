@@ -323,7 +323,8 @@ mod tests {
         assert_eq!(looks_at(r#", "rows": [7, 2, 7]"#), LooksAt::Rows(vec![2, 7]));
         assert_eq!(looks_at(r#", "exhaustive": true, "rows": null"#), LooksAt::All);
         let unknown = read(r#", "probe_cuont": 3"#).unwrap();
-        assert!(unknown.warnings[0].detail.contains("did you mean `probe_count`"));
+        assert_eq!(unknown.warnings[0].pointer, "/probe_cuont");
+        assert!(unknown.warnings[0].detail.contains("`probe_count`"));
     }
 
     #[test]

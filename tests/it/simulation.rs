@@ -13,6 +13,7 @@ use weir::ids::SystemVersion;
 use weir::policy::correcting::{Cause, DriftKind};
 use weir::policy::invariants::Invariant;
 use weir::protocol::frame::{EndReason, Frame, FrameBody};
+use weir::protocol::problem::ProblemKind;
 use weir::protocol::verification::VerificationResult;
 use weir::runtime::event::{Event, ListenerLeft, SessionRemoved};
 use weir::runtime::mistake::Mistake;
@@ -190,10 +191,11 @@ fn memory_that_is_altered_is_found_and_mended_or_the_session_says_that_it_is_los
     for session in ["lost", "solving"] {
         assert_eq!(end_of(&story, session).1, EndReason::Corrupted, "{session}");
         let errors = told(&story, session, |body| match body {
-            FrameBody::Error(error) => Some(error.detail.as_str()),
+            FrameBody::Error(error) => Some(error),
             _ => None,
         });
-        assert!(errors[0].contains("row 70 the first"), "{errors:?}");
+        assert_eq!(errors[0].kind, ProblemKind::Corrupted);
+        assert!(errors[0].detail.contains("row 70"), "{errors:?}");
         // The live one had come to a solution before.
         assert_eq!(solutions(&story, session), usize::from(session == "lost"), "{session}");
     }

@@ -332,7 +332,7 @@ mod tests {
     fn a_body_made_of_empty_members_is_not_read_to_its_end() {
         let many = gzip(b"").repeat(10_000);
         let problem = inflate(&many, 1 << 20).unwrap_err();
-        assert!(problem.detail.contains("gzip members"), "{problem:?}");
+        assert_eq!(problem.kind, ProblemKind::MalformedBody);
         // As `cat` makes them of some files.
         let some = [gzip(b"1 "), gzip(b""), gzip(b"2")].concat();
         assert_eq!(inflate(&some, 100).unwrap(), b"1 2");

@@ -452,7 +452,8 @@ mod tests {
         let text = r#"{"matrix_update": 1, "delta_costs": {"indices": [], "values": [], "x": 1}}"#;
         let update = read_line(text.as_bytes(), Some(session())).unwrap();
         let warnings = update.receipt.warnings;
-        assert!(warnings[0].detail.contains("did you mean `matrix_updates`?"), "{warnings:?}");
+        assert_eq!(warnings[0].pointer, "/matrix_update");
+        assert!(warnings[0].detail.contains("`matrix_updates`"), "{warnings:?}");
         assert_eq!(warnings[1].pointer, "/delta_costs/x");
         let edits = vec![r#"{"row": 0, "col": 0, "new_value": 1, "why": 2}"#; 100].join(",");
         let text = format!(r#"{{"matrix_updates": [{edits}]}}"#);

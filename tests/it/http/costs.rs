@@ -127,8 +127,7 @@ fn addresses_and_types_that_are_not_served_say_what_is() {
     ] {
         let refused = request(server.address, post, headers, update.as_bytes());
         assert_eq!(refused.status, 415);
-        let way_out = refused.json()["way_out"].as_str().unwrap().to_owned();
-        assert!(way_out.contains("application/x-ndjson"), "{way_out}");
+        assert_eq!(refused.json()["type"], "/problems/unsupported-media-type");
     }
     let refused = request(server.address, "GET /api/v1/swarm/costs", &[], b"");
     assert_eq!((refused.status, refused.header("allow")), (405, Some("POST")));

@@ -58,8 +58,8 @@ fn a_matrix_alone_is_solved_for_ones_with_a_warning() {
     let kind = "content-type: text/x-matrix-market";
     let frames = frames(&curl(&["--data-binary", &body, "-H", kind, &url]));
     assert_eq!(frames[0]["method"], "direct");
-    let warning = frames[0]["warnings"][0]["detail"].as_str().unwrap();
-    assert!(warning.contains("all ones"), "{warning}");
+    // The warning is about the missing right-hand side, so it points at no field.
+    assert_eq!(frames[0]["warnings"][0]["pointer"], "");
     assert_eq!(frames.last().unwrap()["reason"], "converged");
 }
 

@@ -49,13 +49,11 @@ fn files_are_read_whatever_their_form() {
 #[test]
 fn files_that_contradict_themselves_are_refused_with_the_cause() {
     let server = TestServer::start();
-    for (name, cause) in [
-        ("pattern-with-values.mtx", "the header promises `pattern`, no values, found `4`"),
-        ("two-sizes.mtx", "three sizes (rows, columns, entries), found `3 2`"),
-    ] {
+    for (name, cause) in [("pattern-with-values.mtx", "`4`"), ("two-sizes.mtx", "`3 2`")] {
         let refused = post_file(&server, &fs::read(case(name)).unwrap());
         assert_eq!(refused.status, 400);
         let problem = refused.json();
+        assert_eq!(problem["type"], "/problems/malformed-body");
         assert!(problem["detail"].as_str().unwrap().contains(cause), "{problem}");
     }
 }

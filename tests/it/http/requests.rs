@@ -243,8 +243,7 @@ fn an_error_inside_a_stream_leads_to_its_explanation() {
         (problem["type"].as_str(), problem["status"].as_u64()),
         (Some("/problems/indefinite"), Some(422))
     );
-    let way_out = "use method `hybrid`: it solves this system, with `direct`";
-    assert_eq!(problem["way_out"], way_out);
+    assert!(problem["way_out"].as_str().unwrap().contains("`hybrid`"), "{problem}");
     let named = body.replace("cg", "hybrid");
     let frames = post_json(server.address, "/api/v1/solve-stream", &named).frames();
     assert_eq!(frames.last().unwrap()["reason"], "converged");

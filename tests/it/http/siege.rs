@@ -68,19 +68,23 @@ fn what_is_announced_and_not_sent_takes_no_memory() {
     drop(connections);
 }
 
-/// Sends `first`, then `more` again and again, never idle for long, until the server has said why it ends that.
-fn trickle(mut socket: TcpStream, first: &[u8], more: &[u8]) {
+/// Sends `first`, then `more` again and again, never idle for long, until the response contains `code`.
+fn trickle(mut socket: TcpStream, first: &[u8], more: &[u8], code: &[u8]) {
     socket.write_all(first).unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-    let (clock, mut answer, mut said) = (Clock::system(), vec![0; 4_096], String::new());
+    let (clock, mut answer, mut said) = (Clock::system(), vec![0; 4_096], vec![]);
     let begun = clock.now();
-    while !said.contains("more slowly than") {
+    while memchr::memmem::find(&said, code).is_none() {
         // What comes after the answer may be refused.
         let _ = socket.write_all(more);
         if let Ok(bytes) = socket.read(&mut answer) {
-            said += &String::from_utf8_lossy(&answer[..bytes]);
+            said.extend_from_slice(&answer[..bytes]);
         }
-        assert!(clock.now().since(begun) < Duration::from_secs(15), "it is read for ever: {said}");
+        assert!(
+            clock.now().since(begun) < Duration::from_secs(15),
+            "no timeout: {}",
+            said.escape_ascii()
+        );
     }
 }
 
@@ -91,18 +95,24 @@ fn what_trickles_is_ended_whatever_it_comes_by() {
         format!("POST {path} HTTP/1.1\r\nhost: {}\r\n{headers}\r\n\r\n", server.address)
     };
     let connect = || TcpStream::connect(server.address).unwrap();
+    let timeout = b"/problems/body-timeout";
     let body = "content-type: application/json\r\ncontent-length: 1000000";
-    trickle(connect(), request("/api/v1/solve-stream", body).as_bytes(), b" ");
+    trickle(connect(), request("/api/v1/solve-stream", body).as_bytes(), b" ", timeout);
 
     let held = [b' '; 40_000];
     let lines = "content-type: application/x-ndjson\r\ntransfer-encoding: chunked";
     let mut first = request("/api/v1/swarm/costs", lines).into_bytes();
     first.extend([b"9c40\r\n", &held[..], b"\r\n"].concat());
-    trickle(connect(), &first, b"1\r\n \r\n");
+    trickle(connect(), &first, b"1\r\n \r\n", timeout);
 
     // A text of a million bytes, masked with zeros.
     let head = [0x81, 0xFF, 0, 0, 0, 0, 0, 0x0F, 0x42, 0x40, 0, 0, 0, 0];
-    trickle(Socket::open(server.address).into_stream(), &[&head, &held[..]].concat(), b" ");
+    trickle(
+        Socket::open(server.address).into_stream(),
+        &[&head, &held[..]].concat(),
+        b" ",
+        &1008_u16.to_be_bytes(),
+    );
 }
 
 #[test]

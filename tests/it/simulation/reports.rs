@@ -27,6 +27,6 @@ fn a_minority_of_false_reports_is_masked_also_across_takeovers() {
 fn the_judge_notices_too_many_liars_and_an_average() {
     for (sound, wrong) in [("honest: 3", "honest: 2"), ("median", "weighted_average")] {
         let violations = run(&FALSE_REPORTS.replace(sound, wrong), 1).findings.violations;
-        assert!(violations.iter().any(|it| it.detail.contains("honest agents say")), "{wrong}");
+        assert!(violations.iter().any(|it| it.invariant == FalseReportsAreMasked), "{wrong}");
     }
 }

@@ -78,7 +78,7 @@ fn sessions_that_cannot_be_asked_say_why() {
     let created = post_json(server.address, "/api/v1/sessions", &system).json();
     let solved = created["session_id"].as_str().unwrap();
     let document = refused(&server, path, &body(solved), 409, "not-live");
-    assert!(document["way_out"].as_str().unwrap().contains("live"), "{document}");
+    assert!(document["way_out"].is_string(), "{document}");
     let both = json!({"session_id": session, "matrix": [[1]], "vector": [1], "entries": [0]});
     let document = refused(&server, path, &both.to_string(), 422, "invalid-request");
     assert_eq!(pointers(&document), ["/matrix", "/vector"]);

@@ -71,7 +71,8 @@ fn a_session_that_fits_nowhere_says_so_and_waits_for_a_larger_node() {
     owner.drain();
     assert_eq!(frames.last().unwrap()["reason"], "memory_budget");
     let problem = get(tiny.address, &format!("{}/solution", session.0)).json();
-    assert!(problem["detail"].as_str().unwrap().contains("of 409600 bytes"), "{problem}");
+    assert_eq!(problem["type"], "/problems/server-memory");
+    assert!(problem["detail"].as_str().unwrap().contains("409600"), "{problem}");
     assert!(problem["retry_after_s"].is_null() && problem["way_out"].is_string(), "{problem}");
 
     // The refusal of one line ends no stream of lines.

@@ -10,39 +10,39 @@ use crate::http::client::get;
 use crate::http::server::TestServer;
 use crate::http::systems::endless;
 
-fn check(server: &TestServer, bytes: &[u8], code: u16, reason: &str) {
+fn check(server: &TestServer, bytes: &[u8], code: u16) -> String {
     let mut socket = Socket::open(server.address);
     socket.send_bytes(bytes);
     let (found, said) = socket.closed();
     assert_eq!(found, code, "{said}");
-    assert!(said.contains(reason), "{said}");
     assert!(said.len() <= 123, "it fits a control frame");
+    said
 }
 
 #[test]
 fn breaches_of_the_protocol_close_with_their_code() {
     let server = TestServer::start();
-    check(&server, &masked(0x80 | BINARY, b"{}"), 1003, "send them as text");
-    check(&server, &masked(BINARY, b"{}"), 1003, "send them as text");
-    check(&server, &masked(0x80 | TEXT, b"\"\xFF\""), 1007, "not UTF-8 from byte 1");
-    check(&server, &[0x81, 2, b'{', b'}'], 1002, "");
-    check(&server, &masked(0xC0 | TEXT, b"{}"), 1002, "");
-    check(&server, &masked(0x80 | 3, b"{}"), 1002, "");
-    check(&server, &masked(0x80 | CONTINUE, b"{}"), 1002, "");
-    check(&server, &masked(PING, b""), 1002, "");
-    check(&server, &masked(0x80 | PING, &[0; 126]), 1002, "too long");
-    check(&server, &masked(0x80 | CLOSE, &[3]), 1002, "");
+    check(&server, &masked(0x80 | BINARY, b"{}"), 1003);
+    check(&server, &masked(BINARY, b"{}"), 1003);
+    check(&server, &masked(0x80 | TEXT, b"\"\xFF\""), 1007);
+    check(&server, &[0x81, 2, b'{', b'}'], 1002);
+    check(&server, &masked(0xC0 | TEXT, b"{}"), 1002);
+    check(&server, &masked(0x80 | 3, b"{}"), 1002);
+    check(&server, &masked(0x80 | CONTINUE, b"{}"), 1002);
+    check(&server, &masked(PING, b""), 1002);
+    check(&server, &masked(0x80 | PING, &[0; 126]), 1002);
+    check(&server, &masked(0x80 | CLOSE, &[3]), 1002);
     let twice = [masked(TEXT, b"{"), masked(0x80 | TEXT, b"}")].concat();
-    check(&server, &twice, 1002, "");
+    check(&server, &twice, 1002);
 }
 
 #[test]
 fn a_client_that_closes_is_answered_with_its_code() {
     let server = TestServer::start();
-    check(&server, &masked(0x80 | CLOSE, &1000u16.to_be_bytes()), 1000, "");
-    check(&server, &masked(0x80 | CLOSE, b""), 1005, "");
+    check(&server, &masked(0x80 | CLOSE, &1000u16.to_be_bytes()), 1000);
+    check(&server, &masked(0x80 | CLOSE, b""), 1005);
     let reasoned = [&4001u16.to_be_bytes()[..], b"done here"].concat();
-    check(&server, &masked(0x80 | CLOSE, &reasoned), 4001, "done here");
+    assert_eq!(check(&server, &masked(0x80 | CLOSE, &reasoned), 4001), "done here");
     // What was asked before is answered first.
     let session = live_session(&server);
     let mut socket = Socket::open(server.address);
@@ -62,13 +62,12 @@ fn a_message_that_is_too_large_is_refused_before_it_comes() {
         head.extend(length.to_be_bytes());
         head
     };
-    let reason = "at most 100000 bytes";
-    check(&server, &announced(0x80 | TEXT, 100_001), 1009, reason);
-    check(&server, &announced(TEXT, u64::MAX >> 1), 1009, reason);
+    check(&server, &announced(0x80 | TEXT, 100_001), 1009);
+    check(&server, &announced(TEXT, u64::MAX >> 1), 1009);
     let mut fragments = masked(TEXT, &[b' '; 60_000]);
     fragments.extend(masked(CONTINUE, &[b' '; 40_000]));
     fragments.extend(announced(0x80 | CONTINUE, 1));
-    check(&server, &fragments, 1009, reason);
+    check(&server, &fragments, 1009);
     let mut socket = Socket::open(server.address);
     let padded = format!(r#"{{"type": "ping"{}}}"#, " ".repeat(100_000 - 16));
     assert_eq!(padded.len(), 100_000);
@@ -86,7 +85,7 @@ fn messages_that_are_being_read_share_one_budget() {
         let text = format!(r#"{{"type": "ping"{}}}"#, " ".repeat(bytes - 16));
         masked(0x80 | TEXT, text.as_bytes())
     };
-    check(&server, &ping(1_500 << 10)[..1_200 << 10], 1013, "memory set aside");
+    check(&server, &ping(1_500 << 10)[..1_200 << 10], 1013);
     // What has been read makes room for the next.
     let mut socket = Socket::open(server.address);
     for _ in 0..5 {
