@@ -3,6 +3,7 @@
 mod liars;
 mod real_links;
 mod reports;
+mod seeded_bugs;
 mod swarm;
 
 use std::collections::BTreeSet;
@@ -16,10 +17,8 @@ use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::problem::ProblemKind;
 use weir::protocol::verification::VerificationResult;
 use weir::runtime::event::{Event, ListenerLeft, SessionRemoved};
-use weir::runtime::mistake::Mistake;
 use weir::runtime::moment::Moment;
 use weir::runtime::recorder::Record;
-use weir::simulation::minimize::minimize;
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::{Line, Story};
 use weir::simulation::world::{self, WorldOutcome};
@@ -28,14 +27,10 @@ use weir_solver::advanced::{Correction, EngineName};
 const CONSTANT_STORM: &str = include_str!("../../scenarios/storm.yaml");
 const DRIFT: &str = include_str!("../../scenarios/drift.yaml");
 const MEMORY: &str = include_str!("../../scenarios/memory.yaml");
-const LITTLE_MEMORY: &str = include_str!("../../scenarios/little_memory.yaml");
-const SLOW_READERS: &str = include_str!("../../scenarios/slow_readers.yaml");
-const CALM: &str = include_str!("../../scenarios/calm.yaml");
 const HOSTILE_COSTS: &str = include_str!("../../scenarios/hostile_costs.yaml");
 const SWARM_OWNERS: &str = include_str!("../../scenarios/swarm_owners.yaml");
 const LIARS: &str = include_str!("../../scenarios/liars.yaml");
 const SWARM_DAY: &str = include_str!("../../scenarios/swarm_day.yaml");
-const FORGOTTEN_LEASE: &str = include_str!("../../scenarios/forgotten_lease.yaml");
 const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
 const CRASH: &str = include_str!("../../scenarios/crash.yaml");
 const MIXED_FAULTS: &str = include_str!("../../scenarios/mixed_faults.yaml");
@@ -771,69 +766,6 @@ faults:
 fn a_short_fault_does_not_end_a_longer_one() {
     for seed in 1..=20 {
         assert_eq!(run(OVERLAPPING, seed).findings.violations, [], "seed {seed}");
-    }
-}
-
-/// What tells that a mistake is made, and a world in which it matters.
-fn found_by(mistake: Mistake) -> (Invariant, &'static str) {
-    match mistake {
-        Mistake::AcknowledgesTooEarly => (Invariant::AcknowledgedUpdatesCount, MIXED_FAULTS),
-        Mistake::ForgetsWhatCounted => (Invariant::UpdatesCountOnce, MIXED_FAULTS),
-        Mistake::ResumesOneTooLate | Mistake::DropsFrames => {
-            (Invariant::FramesAreNumbered, MIXED_FAULTS)
-        }
-        Mistake::ForgetsToWakeUp => (Invariant::LatenciesAreKept, MIXED_FAULTS),
-        Mistake::LeavesRecords => (Invariant::NothingIsLeftBehind, MIXED_FAULTS),
-        Mistake::TellsRelativeResidual => (Invariant::ResidualsAreTrue, MIXED_FAULTS),
-        Mistake::TakesSolvedForExact => (Invariant::SolutionsAreRight, MIXED_FAULTS),
-        Mistake::DependsOnTheRun => (Invariant::WorldsRepeat, MIXED_FAULTS),
-        Mistake::TellsOldVersion => (Invariant::StatesAreNotStale, MIXED_FAULTS),
-        Mistake::ForgetsToAnswer => (Invariant::RequestsAreAnswered, MIXED_FAULTS),
-        Mistake::ForgetsSlowListeners => (Invariant::ClientsAreServed, SLOW_READERS),
-        Mistake::OverlooksAlterations => (Invariant::DriftIsFound, MEMORY),
-        Mistake::ComparesWithTheFirst => (Invariant::DriftIsFound, CALM),
-        Mistake::IgnoresMemoryLimit => (Invariant::MemoryIsBounded, LITTLE_MEMORY),
-        Mistake::TakesOverTheLiving => (Invariant::AcknowledgedUpdatesCount, FORGOTTEN_LEASE),
-        Mistake::GoesOnWithoutLease => (Invariant::SessionsHaveOneOwner, SWARM_OWNERS),
-        Mistake::BelievesForgottenLog => (Invariant::AcknowledgedUpdatesCount, SWARM_DAY),
-        Mistake::RepeatsUnnamedUpdates => (Invariant::UpdatesCountOnce, SWARM_DAY),
-        Mistake::RelaysOneTooLate => (Invariant::FramesAreNumbered, SWARM_DAY),
-        Mistake::RelaysInCircles => (Invariant::RequestsTakeOneHop, SWARM_DAY),
-        Mistake::PassesDrainingOn => (Invariant::StreamsGoOn, SWARM_DAY),
-        Mistake::SignsUnseen | Mistake::ForgetsWhatItSigned => {
-            (Invariant::LiarsCertifyNothing, LIARS)
-        }
-        Mistake::CountsSignerTwice | Mistake::AsksOneTooFew => (Invariant::QuorumsAreWhole, LIARS),
-        Mistake::MergesAdditions => (Invariant::ReplicasAreEqual, LIARS),
-    }
-}
-
-#[test]
-fn every_mistake_is_found_and_made_small() {
-    for mistake in Mistake::ALL {
-        let (invariant, text) = found_by(mistake);
-        let text = text.replace("durability: interval", "durability: sync");
-        let scenario = Scenario::from_yaml(&text).unwrap();
-        let is_found = |seed: &u64| {
-            let violations = match mistake {
-                Mistake::DependsOnTheRun => world::judge(&scenario, *seed, Some(mistake)),
-                _ => world::run_wrong(&scenario, *seed, Some(mistake))
-                    .map(|outcome| outcome.findings.violations),
-            };
-            violations.unwrap().first().is_some_and(|first| first.invariant == invariant)
-        };
-        let seed = (1..=500).find(is_found).unwrap_or_else(|| panic!("{mistake:?} is not found"));
-        let minimal = minimize(&scenario, seed, Some(mistake)).unwrap().unwrap();
-        assert_eq!(minimal.violation.invariant, invariant, "{mistake:?}");
-        let left = minimal.scenario.faults.len();
-        assert!(left <= 5, "{mistake:?} in seed {seed}: {}", minimal.story());
-        println!("{mistake:?}, seed {seed}, {} worlds: {}", minimal.worlds, minimal.story());
-        // What is written fails in the same way when it is read.
-        let again = Scenario::from_yaml(&minimal.scenario.to_yaml()).unwrap();
-        let mut violations = world::judge(&again, seed, Some(mistake)).unwrap().into_iter();
-        // What depends on the run does not come every time.
-        let is_same = violations.any(|found| found == minimal.violation);
-        assert!(is_same || mistake == Mistake::DependsOnTheRun, "{mistake:?}");
     }
 }
 
