@@ -33,6 +33,7 @@ mod resume;
 mod simulation;
 mod storage;
 mod support;
+mod sweep;
 mod systems;
 mod terminal;
 mod wire;

@@ -24,6 +24,8 @@ use weir::simulation::trace::{Line, Story};
 use weir::simulation::world::{self, WorldOutcome};
 use weir_solver::advanced::{Correction, EngineName};
 
+use crate::sweep::sample_or_full;
+
 const CONSTANT_STORM: &str = include_str!("../../scenarios/storm.yaml");
 const DRIFT: &str = include_str!("../../scenarios/drift.yaml");
 const MEMORY: &str = include_str!("../../scenarios/memory.yaml");
@@ -358,8 +360,8 @@ fn sixteen_sessions_progress_fairly() {
 }
 
 #[test]
-fn a_thousand_sessions_progress_fairly() {
-    check_fairness(1_000);
+fn hundreds_of_sessions_progress_fairly() {
+    check_fairness(sample_or_full(200, 1_000));
 }
 
 #[test]
@@ -773,7 +775,7 @@ fn a_short_fault_does_not_end_a_longer_one() {
 fn whatever_befalls_a_node_what_must_hold_does() {
     let scenario = Scenario::from_yaml(MIXED_FAULTS).unwrap();
     let mut struck = BTreeSet::new();
-    for seed in 1..=200 {
+    for seed in 1..=sample_or_full(60, 200) {
         let outcome = world::run(&scenario, seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         assert_eq!(outcome.clients_done, outcome.clients, "seed {seed}");

@@ -10,6 +10,7 @@ import weir
 from scipy import sparse
 from scipy.io import mmread
 from stepping import Counting, Stepping, asked, wait_until
+from sweep import sample_or_full
 
 A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
 
@@ -263,7 +264,7 @@ def test_a_bus_that_loses_its_last_line_has_none_and_gets_it_back() -> None:
     buses = np.flatnonzero((grid.sum(axis=1) < 1e-9) & (load != 0))
     with weir.live(grid, load) as system:
         before = system.x
-        for bus in rng.choice(buses, 400):
+        for bus in rng.choice(buses, sample_or_full(60, 400)):
             others = rng.permutation(np.setdiff1d(grid[[bus]].indices, [bus]))
             lines = -grid[[bus]].toarray()[0, others]
 

@@ -16,6 +16,7 @@ import pytest
 import weir
 from scipy import sparse
 from stepping import asked, wait_until
+from sweep import sample_or_full
 
 
 def are_running(processes: list[str]) -> bool:
@@ -24,11 +25,12 @@ def are_running(processes: list[str]) -> bool:
     return any(not state.startswith("Z") for state in listed.stdout.split())
 
 
-def test_a_hundred_programs_leave_no_process_behind() -> None:
+def test_many_programs_leave_no_process_behind() -> None:
+    side = sample_or_full(5, 10)
     programs = [sys.executable, str(Path(__file__).with_name("programs.py"))]
-    output = subprocess.run([*programs, "10", "10"], capture_output=True, text=True, check=True, timeout=80)
+    output = subprocess.run([*programs, str(side), str(side)], capture_output=True, text=True, check=True, timeout=80)
     servers = output.stdout.split()
-    assert len(servers) == len(set(servers)) == 100, output.stderr
+    assert len(servers) == len(set(servers)) == side * side, output.stderr
     wait_until(lambda: not are_running(servers))
 
 
@@ -119,7 +121,7 @@ def test_after_ctrl_c_the_next_solve_gets_its_own_answer() -> None:
     x, at = np.frombuffer(b"a b c d " * 3, "<f8"), 1
     while interrupted(at, lambda: weir.solve(np.eye(3), x)):
         assert weir.solve(np.eye(3), 2 * x).x.tolist() == (2 * x).tolist()
-        at += 5
+        at += sample_or_full(23, 5)
     assert at > 100
 
 
@@ -130,7 +132,7 @@ def test_ctrl_c_leaves_an_update_whole_or_undone() -> None:
         while interrupted(at, lambda: system.update(*after)):
             seen.add(tuple(system.x.round(6)))
             system.update(*before)
-            at += 2
+            at += sample_or_full(7, 2)
     assert seen == {(1, 1), (0.5, 0.5)}
 
 

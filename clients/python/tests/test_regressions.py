@@ -17,6 +17,7 @@ import textbook
 import weir
 from scipy import sparse
 from scipy.sparse import linalg
+from sweep import sample_or_full
 
 CASES = Path(__file__).parents[3] / "tests/it/cases"
 INTERFACES = interfaces.WITH_OPTIONS | interfaces.DROP_INS
@@ -195,7 +196,7 @@ def test_the_error_bound_covers_a_weak_mode_that_b_does_not_excite(solve: Any, m
 
 def test_low_rank_systems_are_called_inconsistent_only_if_they_are() -> None:
     rng = np.random.default_rng(0)
-    for _ in range(25):
+    for _ in range(sample_or_full(8, 25)):
         n, rank = rng.integers(5, 160), rng.integers(1, 5)
         left, right = (rng.integers(-2, 3, (n, rank)) * (rng.random((n, rank)) < rng.random()) for _ in range(2))
         A = sparse.csr_array(left @ (left if rng.random() < 0.5 else right).T, dtype=float)

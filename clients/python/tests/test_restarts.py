@@ -15,10 +15,11 @@ import pytest
 import scipy.sparse
 import weir
 from stepping import Stepping, asked, frames, wait_until
+from sweep import sample_or_full
 from weir import _server
 from weir._binary import find_binary
 
-STEPS, KILLS = 500, 25
+STEPS, KILLS = sample_or_full(120, 500), sample_or_full(6, 25)
 
 
 class Shared:

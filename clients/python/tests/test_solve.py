@@ -9,6 +9,7 @@ import pytest
 import weir
 from scipy import sparse
 from scipy.sparse import linalg
+from sweep import sample_or_full
 
 FORMATS = ["bsr", "coo", "csc", "csr", "dia", "dok", "lil"]
 TYPES = ["?", "i1", "u2", "i4", "i8", "f4", "f8", ">f4", ">f8", ">i4", "g"]
@@ -77,8 +78,8 @@ def of_scipy(drawn: Drawn) -> Any:
     return linalg.spsolve(sparse.csc_array(drawn.numbers.astype("f8" if given_type == "g" else given_type)), drawn.b)
 
 
-@pytest.mark.parametrize("seed", range(10))
-def test_a_thousand_systems_are_solved_as_by_scipy_or_it_is_said_why_not(seed: int) -> None:
+@pytest.mark.parametrize("seed", range(sample_or_full(3, 10)))
+def test_random_systems_are_solved_as_by_scipy_or_it_is_said_why_not(seed: int) -> None:
     rng = np.random.default_rng(seed)
     solved = refused = ambiguous = 0
     for _ in range(100):

@@ -21,6 +21,7 @@ use crate::http::client::{get, post_json, request, try_post_json};
 use crate::http::process::Process;
 use crate::storage::Redis;
 use crate::support::dense_of;
+use crate::sweep::sample_or_full;
 
 pub const ORDER: usize = 200;
 const TOLERANCE: f64 = 1e-10;
@@ -185,7 +186,8 @@ fn numbers(address: SocketAddr, session: &str) -> (u64, u64) {
 }
 
 #[allow(clippy::disallowed_methods, reason = "the moment of the kill is what is drawn")]
-fn kill_under_load(kills: usize, arguments: &[&str]) {
+fn kill_under_load(arguments: &[&str]) {
+    let kills = sample_or_full(25, 200);
     let system = gallery::diagonally_dominant(ORDER, 1_000, 5).unwrap();
     let mut judge = Judge::of(&system);
     let mut server = Process::start(arguments);
@@ -233,7 +235,7 @@ fn text_of(path: &Path) -> &str {
 fn a_server_that_is_killed_at_any_moment_loses_no_acknowledged_change_and_makes_none_twice() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("sessions");
-    kill_under_load(200, &["--store", text_of(&file), "--durability", "sync"]);
+    kill_under_load(&["--store", text_of(&file), "--durability", "sync"]);
 }
 
 #[test]
@@ -241,7 +243,7 @@ fn so_does_one_that_keeps_its_sessions_in_a_redis() {
     let redis = Redis::start();
     // The next one says that it is the same.
     let store = ["--store", &redis.address(), "--advertise", "127.0.0.1:9"];
-    kill_under_load(200, &[&store[..], &["--durability", "sync"]].concat());
+    kill_under_load(&[&store[..], &["--durability", "sync"]].concat());
 }
 
 #[test]

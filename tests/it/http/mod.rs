@@ -13,6 +13,7 @@ mod drift;
 mod entries;
 mod feeds;
 mod files;
+mod fuzzing;
 mod keeping;
 mod large_bodies;
 mod listeners;

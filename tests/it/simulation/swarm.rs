@@ -13,6 +13,7 @@ use weir::simulation::trace::Line;
 use weir::simulation::world;
 
 use super::{SWARM_DAY, SWARM_OWNERS, run};
+use crate::sweep::sample_or_full;
 
 fn check_sweep(text: &str, seeds: u64) {
     let scenario = Scenario::from_yaml(text).unwrap();
@@ -37,7 +38,7 @@ fn check_sweep(text: &str, seeds: u64) {
 
 #[test]
 fn whatever_befalls_a_swarm_what_must_hold_does() {
-    check_sweep(SWARM_OWNERS, 100);
+    check_sweep(SWARM_OWNERS, sample_or_full(30, 100));
 }
 
 #[test]
@@ -114,7 +115,8 @@ fn check_failover(kind: &str, times_ms: impl Iterator<Item = u64>, limit: Durati
 
 #[test]
 fn a_session_goes_on_at_another_node_as_soon_as_the_lease_of_its_own_has_run_out() {
-    check_failover("power_loss", 11..=510, Duration::from_millis(400));
+    let times_ms = (11..=510).step_by(sample_or_full(7, 1));
+    check_failover("power_loss", times_ms, Duration::from_millis(400));
 }
 
 /// During its own first lease no node takes anything over.

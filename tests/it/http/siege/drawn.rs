@@ -18,6 +18,7 @@ use crate::http::client::{get, post_json, request, try_post_json};
 use crate::http::process::Process;
 use crate::http::siege::limit_files;
 use crate::support::{Dense, Draws, dense_solution};
+use crate::sweep::sample_or_full;
 
 const ORDER: usize = 5;
 const STEPS: usize = 60;
@@ -426,7 +427,8 @@ fn seeds_asked_for() -> Option<Range<u64>> {
 #[test]
 fn drawn_changes_kills_and_nonsense_leave_every_session_as_its_client_knows_it() {
     let fresh = u64::from(std::process::id());
-    let seeds = seeds_asked_for().map_or_else(|| vec![1, 2, 3, 4, fresh], Iterator::collect);
+    let seeds = seeds_asked_for()
+        .map_or_else(|| sample_or_full(vec![1], vec![1, 2, 3, 4, fresh]), Iterator::collect);
     let mut counts = Counts::new();
     for seed in seeds {
         println!("so far {counts:?}; again with SIEGE_SEEDS={seed}");

@@ -19,13 +19,13 @@ use crate::http::swarm::node::{Node, eventually};
 use crate::http::swarm::proxy::Cut;
 use crate::storage::Redis;
 use crate::support::Draws;
+use crate::sweep::sample_or_full;
 
 const NODES: usize = 4;
 const LEASE: Duration = Duration::from_millis(500);
 
 const KINDS: [Fault; 5] =
     [Fault::Kill, Fault::Stop, Fault::Cut, Fault::RollingRestart, Fault::RedisRestart];
-const USUAL_COUNTS: &str = "4,2,3,1,2";
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -43,7 +43,8 @@ enum Fault {
 
 #[test]
 fn under_faults_every_kept_update_counts_once_and_streams_end_only_with_their_own_node() {
-    let counts = std::env::var("SWARM_FAULTS").unwrap_or(USUAL_COUNTS.to_owned());
+    let usual = sample_or_full("2,1,1,1,2", "4,2,3,1,2");
+    let counts = std::env::var("SWARM_FAULTS").unwrap_or(usual.to_owned());
     let mut faults = vec![];
     for (kind, count) in KINDS.into_iter().zip(counts.split(',')) {
         faults.extend((0..count.parse().unwrap()).map(|number| (kind, number)));

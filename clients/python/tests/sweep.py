@@ -1,0 +1,8 @@
+"""The size of randomized sweeps."""
+
+import os
+
+
+def sample_or_full(sample: int, full: int) -> int:
+    """Returns `full` if FULL_SWEEPS is set, as it is by `.ci/run system`, and otherwise `sample`."""
+    return full if "FULL_SWEEPS" in os.environ else sample
