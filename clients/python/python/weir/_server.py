@@ -103,10 +103,13 @@ class OwnServer(Server):
         if self._process is not None:
             self._process.kill()
             self._process.wait()
+            self._log.close()
 
     def _start(self) -> None:
         """Starts it, and waits for the line that says where it listens."""
         binary = find_binary()
+        if self._starts:
+            self._log.close()
         self._starts += 1
         self._log: IO[bytes] = tempfile.TemporaryFile()
         process = subprocess.Popen(
