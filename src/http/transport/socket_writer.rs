@@ -161,9 +161,9 @@ impl<P: Pump + Unpin> Future for SocketWriter<P> {
 mod tests {
     use actix_web::rt::net::TcpStream;
     use futures_util::future::join;
-    use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
+    use rustix::net::sockopt::set_socket_send_buffer_size;
     use tokio::io::AsyncReadExt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
     use crate::http::transport::connection::Wire;
@@ -207,10 +207,12 @@ mod tests {
     /// A client and the server's end of its connection, with hardly any room between them.
     async fn connected() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = TcpStream::connect(listener.local_addr().unwrap());
+        let client = TcpSocket::new_v4().unwrap();
+        // Shrinking the buffer after the handshake would make the kernel drop and retransmit segments.
+        client.set_recv_buffer_size(4 << 10).unwrap();
+        let client = client.connect(listener.local_addr().unwrap());
         let (client, accepted) = join(client, listener.accept()).await;
         let (client, (socket, _)) = (client.unwrap(), accepted.unwrap());
-        set_socket_recv_buffer_size(&client, 4 << 10).unwrap();
         set_socket_send_buffer_size(&socket, 4 << 10).unwrap();
         (client, socket)
     }
