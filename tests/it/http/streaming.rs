@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use socket2::{Domain, Socket, Type};
 
 use crate::http::client::{Response, get, post_json, request};
 use crate::http::server::TestServer;
@@ -163,9 +164,12 @@ fn requests_sent_together_are_answered_one_after_the_other_however_little_is_tak
     const STREAM: &str = "POST /api/v1/solve-stream";
     const HEALTH: &str = "GET /api/v1/health";
     let server = TestServer::start();
-    let mut socket = TcpStream::connect(server.address).unwrap();
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    // Shrinking the buffer after the handshake would make the kernel drop and retransmit segments.
+    socket.set_recv_buffer_size(4 << 10).unwrap();
+    socket.connect(&server.address.into()).unwrap();
+    let mut socket = TcpStream::from(socket);
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    rustix::net::sockopt::set_socket_recv_buffer_size(&socket, 4 << 10).unwrap();
     let large = poisson(120, "hybrid", json!({}));
     let mut requests = String::new();
     for (line, body) in [(STREAM, &*large), (HEALTH, ""), (STREAM, MENDED), (HEALTH, "")] {

@@ -180,7 +180,7 @@ class Client:
             self._has_cleaner = True
         answers: list[str | BaseException] = []
         is_there: SimpleQueue[None] = SimpleQueue()
-        is_unwanted = threading.Event()
+        is_cancelled = threading.Event()
 
         def ask() -> None:
             try:
@@ -190,7 +190,7 @@ class Client:
             except BaseException as error:
                 answers.append(error)
             is_there.put(None)
-            if is_unwanted.is_set():
+            if is_cancelled.is_set():
                 self._abandon_opened(answers)
 
         # On a thread, because Ctrl-C does not reach that. Here it could come between the answer and its first use.
@@ -201,7 +201,7 @@ class Client:
                 return answers[0]
             raise answers[0]
         except BaseException:
-            is_unwanted.set()
+            is_cancelled.set()
             self._abandon_opened(answers)
             raise
 
@@ -261,7 +261,7 @@ class Client:
         self._abandoned.put(session)
 
     def _abandon_opened(self, answers: list[str | BaseException]) -> None:
-        """Ends a session that nobody waits for any more, if it is there."""
+        """Ends the session of a cancelled `open`, if one was opened."""
         for session in answers:
             if isinstance(session, str):
                 self.abandon(session)
@@ -281,7 +281,7 @@ class Client:
             try:
                 self._cleaned.get(timeout=LEAVING_MAX)
             except Empty:
-                pass  # The server ends what nobody uses.
+                pass  # The server ends idle sessions.
         self._is_left = True
 
     def _clean(self) -> None:
@@ -294,11 +294,11 @@ class Client:
             if self.is_running():
                 self.request("DELETE", f"sessions/{session}").read()
         except (ConnectionLost, WeirError):
-            pass  # It has ended already, or the server ends it when nobody uses it.
+            pass  # It has ended already, or the server ends it once it is idle.
 
 
 class _OfProcess(Protocol):
-    """What a forked process has to begin anew, because its connections and locks are its parent's."""
+    """State that a forked process must reset, because its connections and locks belong to the parent."""
 
     def begin(self) -> None: ...
 
@@ -308,7 +308,7 @@ _servers: weakref.WeakSet[Client] = weakref.WeakSet()
 
 
 def begins_in_child(thing: _OfProcess) -> None:
-    """Has `thing` begin anew in processes that are forked from this one."""
+    """Registers `thing` to be reset in forked processes."""
     _of_process.add(thing)
 
 
@@ -319,10 +319,10 @@ def _leave_all() -> None:
     Client._is_left = True
 
 
-def _begin_anew() -> None:
+def _reset_after_fork() -> None:
     for thing in list(_of_process):
         thing.begin()
 
 
 atexit.register(_leave_all)
-os.register_at_fork(after_in_child=_begin_anew)
+os.register_at_fork(after_in_child=_reset_after_fork)
