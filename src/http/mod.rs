@@ -6,7 +6,6 @@ mod api;
 mod error;
 mod middleware;
 pub mod openapi;
-mod pages;
 pub mod request;
 mod routes;
 pub mod server;

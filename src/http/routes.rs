@@ -6,11 +6,11 @@ use actix_web::web::{self, ServiceConfig};
 use actix_web::{HttpRequest, ResponseError, Route};
 
 use crate::http::api::{
-    agents, certificate, costs, entries, examples, picture, sessions, solution, solve_stream,
-    swarm, verify,
+    agents, certificate, costs, entries, examples, pages, picture, sessions, solution,
+    solve_stream, swarm, verify,
 };
 use crate::http::error::{HttpProblem, method_not_allowed};
-use crate::http::{openapi, pages, websocket};
+use crate::http::{openapi, websocket};
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// An address, and by which methods it is served.

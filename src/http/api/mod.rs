@@ -6,6 +6,7 @@ pub(super) mod coding;
 pub(super) mod costs;
 pub(super) mod entries;
 pub(super) mod examples;
+pub(super) mod pages;
 pub(super) mod picture;
 pub(super) mod sessions;
 pub(super) mod solution;

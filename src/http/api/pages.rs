@@ -13,7 +13,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 
 /// The start page, which names its parts as files beside it. Browsers get all of it as one text.
 static START: LazyLock<String> = LazyLock::new(|| {
-    let page = include_str!("../../dashboards/start.html").to_owned();
+    let page = include_str!("../../../dashboards/start.html").to_owned();
     PARTS.iter().fold(page, |page, (file, text)| match file.ends_with(".css") {
         true => {
             let link = format!(r#"<link rel="stylesheet" href="start/{file}">"#);
@@ -29,7 +29,7 @@ static START: LazyLock<String> = LazyLock::new(|| {
 /// A file of `dashboards/start`.
 macro_rules! part {
     ($file:literal) => {
-        ($file, include_str!(concat!("../../dashboards/start/", $file)))
+        ($file, include_str!(concat!("../../../dashboards/start/", $file)))
     };
 }
 
@@ -47,7 +47,7 @@ const PARTS: [(&str, &str); 11] = [
     part!("main.js"),
 ];
 
-const DOCS: &str = include_str!("../../dashboards/docs.html");
+const DOCS: &str = include_str!("../../../dashboards/docs.html");
 
 /// The pages load nothing from anywhere else, and may not.
 const ONLY_ITSELF: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src \
