@@ -5,16 +5,16 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 use uuid::Uuid;
 
 /// Names one session: a version 4 UUID, in its hyphenated form on the wire.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(transparent)]
-#[schema(value_type = String, format = "uuid")]
+#[schemars(with = "String", extend("format" = "uuid"))]
 pub struct SessionId(Uuid);
 
 impl SessionId {
@@ -70,9 +70,9 @@ pub enum UpdateKey {
 }
 
 /// Names a feed within its tenant.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
-#[schema(value_type = String)]
+#[schemars(extend("pattern" = "^[A-Za-z0-9_.-]+$", "maxLength" = FeedName::BYTES_MAX))]
 pub struct FeedName(Arc<str>);
 
 impl FeedName {
@@ -97,7 +97,7 @@ impl fmt::Display for FeedName {
 
 /// Where an update stands in its feed. Positions ascend, but not by one.
 #[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(transparent)]
 pub struct FeedPosition(pub u64);
@@ -164,7 +164,7 @@ impl SubscriptionId {
     Hash,
     Serialize,
     Deserialize,
-    ToSchema,
+    JsonSchema,
 )]
 #[serde(transparent)]
 pub struct SystemVersion(pub u64);
@@ -182,7 +182,7 @@ pub struct SystemVersion(pub u64);
     Hash,
     Serialize,
     Deserialize,
-    ToSchema,
+    JsonSchema,
 )]
 #[serde(transparent)]
 pub struct FrameSequence(pub u64);

@@ -12,7 +12,7 @@ use actix_web::{HttpResponse, ResponseError};
 use crate::node::NodeError;
 use crate::policy::admission::Overload;
 use crate::policy::epochs::VersionError;
-use crate::protocol::problem::{More, Problem, ProblemKind};
+use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::FeedFault;
 use crate::session::messages::{
     CostsUnavailable, OpenRefused, QuestionUnavailable, SolutionUnavailable,
@@ -67,12 +67,9 @@ fn challenge(problem: &Problem) -> Option<String> {
         ProblemKind::InvalidCredentials => {
             Some("Bearer realm=\"weir\", error=\"invalid_token\"".to_owned())
         }
-        ProblemKind::InsufficientRights => match problem.more.as_deref() {
-            Some(More::Needs(right)) => Some(format!(
-                "Bearer realm=\"weir\", error=\"insufficient_scope\", scope=\"weir:{right}\""
-            )),
-            _ => None,
-        },
+        ProblemKind::InsufficientRights => problem.more.as_ref()?.needs.map(|right| {
+            format!("Bearer realm=\"weir\", error=\"insufficient_scope\", scope=\"weir:{right}\"")
+        }),
         _ => None,
     }
 }

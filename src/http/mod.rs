@@ -3,11 +3,12 @@
 
 pub mod access;
 mod api;
+mod endpoint;
 mod error;
 mod middleware;
-pub mod openapi;
+mod openapi;
 pub mod request;
-mod routes;
+pub mod router;
 pub mod server;
 mod shared;
 pub mod transport;

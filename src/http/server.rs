@@ -27,7 +27,7 @@ use crate::http::middleware::hosts::{self, AllowedHosts};
 use crate::http::middleware::unread_body::{LINGER, WatchedBody, throw_away};
 use crate::http::request::body::BodyLimits;
 use crate::http::request::intake::Intake;
-use crate::http::routes;
+use crate::http::router;
 use crate::http::shared::Shared;
 use crate::http::transport::connection::{Connection, CountedBody};
 use crate::http::transport::port::Port;
@@ -201,7 +201,7 @@ pub fn serve_at(socket: Socket, config: &HttpConfig, node: Node) -> io::Result<R
             .wrap(middleware::from_fn(hosts::refuse_unknown_hosts))
             .wrap(middleware::from_fn(final_newline::end_documents))
             .wrap(middleware::from_fn(end_with_connection))
-            .configure(routes::register);
+            .configure(router::register);
         let app = app.into_factory().map_err(|error| error.error_response());
         let stopping = stopping.clone();
         let http = HttpService::build()

@@ -77,15 +77,11 @@ impl From<Verification> for VerificationResult {
         let ProbedState { system_version, iteration, claim, verdict, is_being_corrected, took } =
             state;
         Self {
-            probe_id,
-            checked_version: system_version,
-            iteration,
-            claim,
-            verdict,
             exhaustive: looked_at_all,
             escalated,
             correction_applied: is_being_corrected,
             verification_time_ms: took.as_secs_f64() * 1e3,
+            ..Self::new(probe_id, system_version, iteration, &claim, verdict)
         }
     }
 }

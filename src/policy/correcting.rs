@@ -45,6 +45,7 @@ impl DriftKind {
 
 /// Why a session was corrected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "&str", try_from = "String")]
 pub enum Cause {
     Drift(DriftKind),
     Stagnation,
@@ -68,6 +69,20 @@ impl Cause {
             Self::Stagnation => "stagnation",
             Self::Divergence => "divergence",
         }
+    }
+}
+
+impl From<Cause> for &str {
+    fn from(cause: Cause) -> Self {
+        cause.as_str()
+    }
+}
+
+impl TryFrom<String> for Cause {
+    type Error = &'static str;
+
+    fn try_from(name: String) -> Result<Self, Self::Error> {
+        Self::ALL.into_iter().find(|cause| cause.as_str() == name).ok_or("unknown cause")
     }
 }
 

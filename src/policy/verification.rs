@@ -7,6 +7,7 @@
 mod schedule;
 
 pub use schedule::{Allowance, INTERVAL, PACES, Schedule, is_worth_all};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{Probed, solved};
 
@@ -59,7 +60,8 @@ pub struct Verdict {
 }
 
 /// Rows that are not as they should be, by what is wrong with them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RowFaults")]
 pub struct Faults {
     /// Their residual is beyond what their own scale allows, or what all rows together may come to.
     pub over_tolerance: usize,

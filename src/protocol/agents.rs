@@ -1,6 +1,7 @@
 //! Agents as documents: the request to join, and lists of agents. Who may join is decided in `policy::roster`.
 
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::ids::PublicKey;
 use crate::policy::roster::{ROSTER_MAX, Roster, RosterChange, RosterRefusal};
@@ -9,11 +10,10 @@ use crate::protocol::json::{Fault, Faults, JsonReader, Malformed};
 use crate::protocol::keys::{Hex, KeyFault, VerifyingKey};
 use crate::protocol::options::not_acted_on;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::schema::{Components, object, said};
 use crate::protocol::solve::text_of;
 use crate::protocol::warning::Warning;
 
-const MEMBERS: [&str; 4] = ["node_id", "public_key", "roles", "capacity"];
+pub(super) const MEMBERS: [&str; 4] = ["node_id", "public_key", "roles", "capacity"];
 const KEY: &str = "an Ed25519 public key, 64 hexadecimal digits";
 
 /// How an agent introduces itself.
@@ -22,6 +22,33 @@ pub struct Introduction {
     pub name: String,
     pub key: PublicKey,
     pub warnings: Vec<Warning>,
+}
+
+/// An agent's name and key.
+#[derive(Serialize, JsonSchema)]
+struct Agent<'a> {
+    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    node_id: &'a str,
+    /// Ed25519.
+    public_key: Hex<32>,
+}
+
+/// An agent that has joined.
+#[derive(Serialize, JsonSchema)]
+pub struct Joined<'a> {
+    #[serde(flatten)]
+    agent: Agent<'a>,
+    /// Whether reports must be signed, because the server has a fixed list of agents.
+    must_sign: bool,
+    warnings: &'a [Warning],
+}
+
+/// The agents that may report.
+#[derive(Serialize, JsonSchema)]
+pub struct Agents<'a> {
+    agents: Vec<Agent<'a>>,
+    /// Whether reports must be signed, because the server has a fixed list of agents.
+    must_sign: bool,
 }
 
 impl Introduction {
@@ -67,9 +94,9 @@ impl Introduction {
     }
 
     /// The answer when it has joined.
-    pub fn welcome(&self, must_sign: bool) -> Value {
-        let Self { name, key, warnings } = self;
-        json!({ "node_id": name, "public_key": Hex(key.0), "must_sign": must_sign, "warnings": warnings })
+    pub fn welcome(&self, must_sign: bool) -> Joined<'_> {
+        let agent = Agent { node_id: &self.name, public_key: Hex(self.key.0) };
+        Joined { agent, must_sign, warnings: &self.warnings }
     }
 }
 
@@ -104,10 +131,9 @@ pub fn roster_from_json(text: &[u8]) -> Result<Roster, Problem> {
 }
 
 /// A document that [`roster_from_json`] reads. O(agents).
-pub fn roster_to_json(roster: &Roster, must_sign: bool) -> Value {
-    let agents =
-        roster.0.iter().map(|(name, key)| json!({ "node_id": name, "public_key": Hex(key.0) }));
-    json!({ "agents": agents.collect::<Value>(), "must_sign": must_sign })
+pub fn roster_to_json(roster: &Roster, must_sign: bool) -> Agents<'_> {
+    let agents = roster.0.iter().map(|(name, key)| Agent { node_id: name, public_key: Hex(key.0) });
+    Agents { agents: agents.collect(), must_sign }
 }
 
 /// The problem of an agent of this name that cannot join or leave.
@@ -170,36 +196,4 @@ fn key_of(reader: &mut JsonReader<'_>) -> Result<Option<PublicKey>, Malformed> {
     };
     reader.fault(KEY, found);
     Ok(None)
-}
-
-/// Adds the schemas `JoinRequest`, `Joined` and `Agents`.
-pub fn add_agents(components: &mut Components) {
-    const UNUSED: &str = "Checked, but not kept: nothing acts on it.";
-    let name = json!({ "type": "string", "minLength": 1, "maxLength": NAME_BYTES_MAX });
-    let key =
-        json!({ "type": "string", "pattern": "^[0-9a-fA-F]{64}$", "description": "Ed25519." });
-    let must_sign = said(&json!({ "type": "boolean" }), "Whether the server has a list of agents.");
-    let request = json!({
-        "type": "object",
-        "description": "How an agent introduces itself.",
-        "properties": {
-            "node_id": name,
-            "public_key": key,
-            "roles": { "type": ["array", "null"], "items": { "type": "string" }, "description": UNUSED },
-            "capacity": { "type": ["number", "null"], "minimum": 0, "description": UNUSED },
-        },
-        "required": ["node_id", "public_key"],
-        "examples": [{
-            "node_id": "meter-7",
-            "public_key": "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a",
-        }],
-    });
-    components.insert("JoinRequest", request);
-    let warnings = json!({ "type": "array", "items": components.add::<Warning>() });
-    let joined =
-        json!({ "node_id": name, "public_key": key, "must_sign": must_sign, "warnings": warnings });
-    components.insert("Joined", object("An agent that has joined.", joined));
-    let agent = object("An agent.", json!({ "node_id": name, "public_key": key }));
-    let agents = json!({ "agents": { "type": "array", "items": agent }, "must_sign": must_sign });
-    components.insert("Agents", object("The agents that may report.", agents));
 }

@@ -70,7 +70,7 @@ impl Announcement {
                 size_of::<IterationUpdate>() + 4 * indices.len() + 8 * (values.len() + before.len())
             }
             FrameBody::VerificationResult(result) => {
-                size_of::<VerificationResult>() + size_of_val(&*result.verdict.components)
+                size_of::<VerificationResult>() + size_of_val(&*result.residual_components)
             }
             _ => 0,
         };

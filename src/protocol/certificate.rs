@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{ResidualBounds, Rows};
 
@@ -21,30 +21,25 @@ const PIECE_BYTES: usize = 1 << 16;
 pub type Digest = Hex<32>;
 
 /// A statement that more than two thirds of the validators have confirmed.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Certificate {
     pub statement: Statement,
     pub signatures: Vec<Signed>,
     /// The solution that the statement is about, where it was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Vec<f64>, required = false)]
     pub x: Option<Arc<Vec<f64>>>,
 }
 
 /// The `x` of this digest solves the system of these digests within these bounds.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Statement {
-    #[schema(value_type = String)]
     pub validators_digest: Digest,
     pub session_id: SessionId,
     pub system_version: SystemVersion,
-    #[schema(value_type = String)]
     pub matrix_digest: Digest,
-    #[schema(value_type = String)]
     pub vector_digest: Digest,
-    #[schema(value_type = String)]
     pub solution_digest: Digest,
     pub unknowns: u64,
     /// At least `‖b − A x‖₂`, with all rounding counted.
@@ -56,16 +51,15 @@ pub struct Statement {
 }
 
 /// An Ed25519 signature, and the name of the validator that has made it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Signed {
     pub validator: String,
-    #[schema(value_type = String)]
     pub signature: Signature,
 }
 
 /// What a validator says of a statement, with its signature.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Vote {
     pub stance: Stance,
     pub statement: Statement,
@@ -73,7 +67,7 @@ pub struct Vote {
 }
 
 /// The owner of a session proposes a statement. Witnesses confirm or refute it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Stance {
     Proposed,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::ids::SystemVersion;
 use crate::protocol::certificate::{Certificate, Vote};
@@ -30,7 +30,7 @@ pub enum Wanted {
 }
 
 /// What the validators have made of one statement.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Certification {
     /// Whether a quorum has signed.
     pub certified: bool,
@@ -41,11 +41,10 @@ pub struct Certification {
     /// One for each validator, in the order of their list.
     pub witnesses: Vec<WitnessAnswer>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub certificate: Option<Certificate>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WitnessAnswer {
     pub validator: String,
     pub said: Said,
@@ -54,7 +53,7 @@ pub struct WitnessAnswer {
 }
 
 /// What a witness has said. The guide explains each, under "Certificates".
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Said {
     Confirmed,
@@ -69,7 +68,7 @@ pub enum Said {
 }
 
 /// What the validators have made of the last state that they were asked about.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SwarmConsensus {
     /// Validators that have confirmed or refuted it.
     pub participating_nodes: u32,
@@ -77,23 +76,21 @@ pub struct SwarmConsensus {
     pub agreement_level: f64,
     /// The version of the latest certificate, once there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub certified_version: Option<SystemVersion>,
 }
 
 /// A validator, as the server that was asked knows it.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct ValidatorStatus {
     pub name: String,
     pub public_key: String,
     /// The server that has proven to hold its key; absent while none is known.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub address: Option<String>,
 }
 
 /// Signed statements that cannot all be true.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Contradiction {
     pub validator: String,
     /// Its vote, then those against it: another of its own, those of a quorum, or that of the server that was asked.

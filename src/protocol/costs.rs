@@ -3,14 +3,16 @@
 
 mod answer;
 mod arrays;
-mod edits;
+pub(super) mod edits;
 mod lines;
 mod receipt;
-mod report;
-pub mod schema;
-mod update;
+pub(super) mod report;
+pub(super) mod update;
 
-pub use answer::{CostAnswer, Tally, write_answer, write_answers, write_end};
+pub use answer::{
+    CostAcknowledgement, CostAcknowledgements, CostAnswer, CostResponse, CostStreamLine, Tally,
+    write_answer, write_answers, write_end,
+};
 pub(super) use edits::{ignore, missing};
 pub use lines::{Line, LineBuffer};
 pub use receipt::Receipt;

@@ -4,10 +4,9 @@
 //! here, the document in `document`. Who runs it, and on what thread, is `http`'s and `cli`'s business.
 
 mod document;
-mod request;
-pub mod schema;
+pub(super) mod request;
 
-pub use document::to_json;
+pub use document::{EntriesDocument, to_json};
 pub use request::{
     Asked, ENTRIES_MAX, EntriesOfSession, EntriesOfSystem, EntriesOptions, EntriesRequest,
     PreparedEntries, TIME_BUDGET_MAX,

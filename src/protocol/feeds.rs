@@ -1,8 +1,7 @@
 //! Feeds as clients name them, and how far a session has read one. The log of a feed is `runtime::feed_log`'s.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use utoipa::ToSchema;
 
 use crate::ids::{FeedName, FeedPosition};
 use crate::protocol::json::{JsonReader, Malformed};
@@ -13,7 +12,7 @@ pub const FOLLOWED_MAX: usize = 8;
 pub const FEED_EDITS_MAX: usize = 1 << 15;
 
 /// How far a session has read a feed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FeedCursor {
     pub feed: FeedName,
     pub position: FeedPosition,
@@ -71,9 +70,4 @@ pub fn read_feeds(
         true => add(reader, followed),
         false => reader.array("an array of names of feeds", add).map(drop),
     }
-}
-
-/// The schema of a feed's name.
-pub fn name_schema() -> Value {
-    json!({ "type": "string", "pattern": "^[A-Za-z0-9_.-]+$", "maxLength": FeedName::BYTES_MAX })
 }

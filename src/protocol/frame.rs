@@ -1,28 +1,32 @@
 //! The closed set of frames that a session sends to those who listen. One frame is one line of
 //! NDJSON, one server-sent event, or one WebSocket message.
-
-pub mod schema;
+//!
+//! Each type has the shape of its JSON. Its writer, its schema and its form on cluster links are derived from it.
+//! Only the envelope differs: clients get [`Frame`] and its body as one flat object (`ndjson.rs`), while links nest the
+//! body, because serde buffers a flattened enum, which takes four times the memory of a solution.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, EngineName};
-use weir_solver::{Accuracy, MethodName, PreconditionerName, StatedBound};
+use weir_solver::{MethodName, PreconditionerName, StatedBound};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::correcting::Cause;
+use crate::protocol::accuracy::{AccuracyFields, ErrorBound};
 use crate::protocol::certification::SwarmConsensus;
-use crate::protocol::frame::schema::cause_schema;
-use crate::protocol::problem::ProblemKind;
+use crate::protocol::json::{finite, is_default};
+use crate::protocol::problem::{ProblemKind, ProblemType};
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::verification::VerificationResult;
 use crate::protocol::warning::Warning;
 
 /// One announcement of a session.
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(extend("x-variant-suffix" = "Frame"))]
 pub struct Frame {
     pub session_id: SessionId,
     /// Counts up by one within a session, so that a client sees a gap.
@@ -30,7 +34,7 @@ pub struct Frame {
     pub timestamp: Timestamp,
     /// How many accepted changes the announced state contains.
     pub system_version: SystemVersion,
-    #[serde(flatten)]
+    #[schemars(flatten)]
     pub body: FrameBody,
 }
 
@@ -49,8 +53,8 @@ impl Frame {
 }
 
 /// What a frame announces; `type` on the wire is the variant in snake case.
-#[derive(Debug, Clone, PartialEq, ToSchema)]
-#[serde(tag = "type", rename_all = "snake_case")]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(tag = "type", rename_all = "snake_case")]
 pub enum FrameBody {
     SessionOpened(Box<SessionOpened>),
     /// A preconditioner or factorisation was set up.
@@ -76,7 +80,10 @@ pub enum FrameBody {
     Durability(DurabilityChanged),
     /// Nothing else was sent for a while; the session is alive.
     Heartbeat(Heartbeat),
-    Error(StreamError),
+    /// An error occurred. The stream may continue.
+    Error {
+        problem: StreamError,
+    },
     /// The last frame of a stream.
     End(End),
 }
@@ -109,14 +116,14 @@ impl FrameBody {
             Self::Restored(_) => "restored",
             Self::Durability(_) => "durability",
             Self::Heartbeat(_) => "heartbeat",
-            Self::Error(_) => "error",
+            Self::Error { .. } => "error",
             Self::End(_) => "end",
         }
     }
 }
 
 /// What a session that was kept goes on with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
     /// The version of the system, as it was counted before; from now on it is that of the frame. Versions
     /// between the two are no more.
@@ -126,17 +133,17 @@ pub struct Restored {
 }
 
 /// Whether what is accepted is kept.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DurabilityChanged {
-    #[schema(rename = "kept")]
+    #[serde(rename = "kept")]
     pub is_kept: bool,
     /// Why not.
-    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
 }
 
 /// Frames that a listener asked for and does not get.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Gap {
     /// The first frame that it asked for.
     pub from_sequence: FrameSequence,
@@ -163,10 +170,8 @@ impl CostsAccepted {
 }
 
 /// The first frame: what was found out about the system, what was chosen, and why.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionOpened {
-    #[schema(value_type = Analysis)]
-    pub analysis: Arc<Analysis>,
     pub method_requested: MethodName,
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
@@ -174,16 +179,18 @@ pub struct SessionOpened {
     pub reasons: Vec<String>,
     pub tolerance: f64,
     /// `tolerance · ‖b‖₂`: the residual norm of a solution is at most that.
+    #[serde(serialize_with = "finite")]
     pub residual_threshold: f64,
+    #[serde(serialize_with = "finite")]
     pub rhs_norm: f64,
     pub max_iterations: u64,
-    #[schema(required)]
     pub time_budget_ms: Option<u64>,
     pub memory_usage_mb: f64,
     pub warnings: Vec<Warning>,
+    pub analysis: Arc<Analysis>,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Prepared {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
@@ -193,40 +200,41 @@ pub struct Prepared {
 }
 
 /// A state of the iteration. Its residual was measured for the `x` that it announces.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IterationUpdate {
     pub iteration: u64,
     /// The entries that differ most from what the listener was last sent.
     pub x_partial: XPartial,
     /// `‖b − A x‖₂`, true.
+    #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
     /// `residual_norm / ‖b‖₂` (the norm itself where `b = 0`).
+    #[serde(serialize_with = "finite")]
     pub relative_residual: f64,
     /// Factor by which the residual norm changes per iteration, over the last announced stretch;
     /// absent at the first state.
-    #[schema(required)]
+    #[serde(serialize_with = "finite")]
     pub convergence_rate: Option<f64>,
     /// Earlier updates that this one replaces, because the reader was slow.
     pub skipped: u64,
     /// Entries that replaced updates had carried, that had no room in this one or in one before it:
     /// they come with later updates, largest change first. Above 0 only where the reader was slow.
-    #[schema(required = false)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub withheld: u64,
     pub performance: Performance,
     /// What a live session adds.
     #[serde(flatten)]
     pub live: Option<LiveUpdate>,
+    /// In a session that validators certify.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub swarm_consensus: Option<SwarmConsensus>,
     /// What the last check found, once there was one.
     #[serde(flatten)]
     pub verification: Option<LastCheck>,
-    /// In a session that validators certify.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub swarm_consensus: Option<SwarmConsensus>,
 }
 
 /// What an update says of the last check before it.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LastCheck {
     /// It verified its state, and the state of this update meets its tolerance too.
     pub verified: bool,
@@ -238,31 +246,32 @@ pub struct LastCheck {
 }
 
 /// What a state of a live session says of the work that led to it and of its error.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LiveUpdate {
     /// Whether the state meets its tolerance at its `system_version`.
     pub converged: bool,
     /// The latest version of the system that the state is known to solve; none where that is unknown.
     #[serde(flatten)]
     pub settled: Option<SettledVersion>,
-    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub engine: Option<EngineUpdate>,
+    #[serde(with = "ErrorBound")]
     pub error_bound: StatedBound,
 }
 
 /// A version of the system at which a state meets its tolerance. It is the frame's `system_version` where
 /// the state has converged, and may be an earlier one while changes go on.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SettledVersion {
     #[serde(rename = "settled_version")]
     pub version: SystemVersion,
     /// At least `‖b − A x‖₂` of that version.
-    #[serde(rename = "settled_residual_norm")]
+    #[serde(rename = "settled_residual_norm", serialize_with = "finite")]
     pub residual_norm: f64,
 }
 
 /// Who worked since the last update.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct EngineUpdate {
     pub name: EngineName,
     /// What the work was foreseen to take, and what it took.
@@ -273,7 +282,7 @@ pub struct EngineUpdate {
 }
 
 /// Updates that were accepted one after the other; the frame's `system_version` is that of the last.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CostsAccepted {
     pub updates: u64,
     /// Entries of `b` and of `A` that the updates named, and those of `A` that were not stored before.
@@ -285,13 +294,14 @@ pub struct CostsAccepted {
 }
 
 /// Chosen entries of `x`, indices ascending.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct XPartial {
     pub indices: Vec<u32>,
     pub values: Vec<f64>,
     /// What these entries were when last announced, to choose among them for a slow reader; empty in
-    /// a lossless stream. Not on the wire.
-    #[schema(ignore)]
+    /// a lossless stream. Sent to other nodes, but not to clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
     pub before: Vec<f64>,
 }
 
@@ -313,7 +323,7 @@ impl XPartial {
     }
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Performance {
     /// Mean time of an iteration since the last update.
     pub iteration_time_ms: f64,
@@ -323,7 +333,7 @@ pub struct Performance {
 }
 
 /// Another method goes on.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MethodChanged {
     pub iteration: u64,
     pub from: MethodName,
@@ -331,77 +341,100 @@ pub struct MethodChanged {
     pub preconditioner: PreconditionerName,
     pub reason: String,
     /// Of the last announced state.
-    #[schema(required)]
+    #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
 }
 
 /// What was done about a session that had gone astray, why, and what it came to.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CorrectionMade {
     pub iteration: u64,
-    #[schema(schema_with = cause_schema, rename = "kind")]
-    pub cause: Cause,
-    /// How far it was off, in parts of what it should have been; of altered rows, their part of those looked at.
-    /// Absent where that is no number.
-    #[schema(required)]
-    pub severity: Option<f64>,
+    pub cause: CorrectionCause,
     pub action: Correction,
-    /// In force from now on.
+    pub effect: CorrectionEffect,
+}
+
+/// Why a solve was corrected.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CorrectionCause {
+    #[schemars(with = "String", extend("enum" = Cause::ALL.map(Cause::as_str)))]
+    pub kind: Cause,
+    /// Relative size of the deviation; for altered rows, their fraction of the rows checked. `null` if it is not finite.
+    pub severity: Option<f64>,
+}
+
+/// The state of a solve after a correction.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CorrectionEffect {
+    /// The method from now on.
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
-    /// The weight of a relaxation's steps.
-    #[schema(required)]
+    /// The damping factor of a stationary method.
     pub damping: Option<f64>,
-    /// `‖b − A x‖₂` as it was believed to be before, and as it was measured after.
-    #[schema(required, rename = "believed_residual_norm")]
-    pub believed_norm: Option<f64>,
-    #[schema(required)]
+    /// `‖b − A x‖₂` as it was tracked before the correction.
+    pub believed_residual_norm: Option<f64>,
+    /// `‖b − A x‖₂` as it was measured afterward.
+    #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
-    /// Rows of `A` that were mended.
+    /// Number of rows of `A` that were repaired.
     pub repaired_rows: u64,
 }
 
 /// Whether the state solves its system, and by which criteria.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConvergenceSignal {
-    pub residual_threshold: f64,
-    pub consecutive_iterations: u64,
-    /// The part of the validators that makes a certificate, in a session that they certify. `converged` does not wait
-    /// for them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub swarm_agreement: Option<f64>,
-    pub residual_norm: f64,
-    pub iterations_below_threshold: u64,
-    /// The part of them that has confirmed the last state that they were asked about, which is an earlier one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub swarm_consensus: Option<f64>,
+    pub criteria: ConvergenceCriteria,
+    pub current_state: ConvergenceState,
     pub converged: bool,
     /// The version of the system that this is said of, in a live session: criteria and state are those
     /// of that version. Each version has one signal at most, and versions that were overtaken have none.
-    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub settled_version: Option<SystemVersion>,
     /// Earlier signals that this one replaces, because the reader was slow.
-    #[schema(required = false)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub skipped: u64,
 }
 
+/// What convergence requires.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ConvergenceCriteria {
+    #[serde(serialize_with = "finite")]
+    pub residual_threshold: f64,
+    pub consecutive_iterations: u64,
+    /// In a certified session, the fraction of validators that a certificate needs. `converged` does not wait for them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub swarm_agreement: Option<f64>,
+}
+
+/// What the solve has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ConvergenceState {
+    #[serde(serialize_with = "finite")]
+    pub residual_norm: f64,
+    pub iterations_below_threshold: u64,
+    /// The fraction of validators that confirmed the last state they were sent, which is an earlier one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub swarm_consensus: Option<f64>,
+}
+
 /// The whole of `x`.
-#[derive(Debug, Clone, PartialEq, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Solution {
     pub iteration: u64,
+    #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
+    #[serde(serialize_with = "finite")]
     pub relative_residual: f64,
     pub converged: bool,
-    /// How good `x` is.
+    /// Length of `x`.
+    pub unknowns: u32,
     #[serde(flatten)]
-    pub accuracy: Option<Accuracy>,
-    #[schema(value_type = Vec<f64>)]
+    pub accuracy: Option<AccuracyFields>,
+    // Must be the last field: it is streamed in chunks after the others.
     pub x: Arc<Vec<f64>>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Heartbeat {
     pub iteration: u64,
     /// Time since the session opened.
@@ -409,37 +442,41 @@ pub struct Heartbeat {
     /// Present while the stream may be stale: the lease of the session's server expired this many milliseconds ago, and
     /// another server may have taken the session over.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub outdated_ms: Option<u32>,
 }
 
-/// Something went wrong inside the stream: an RFC 9457 problem as one member of a frame.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+/// An error inside a stream, as an RFC 9457 problem.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StreamError {
+    #[serde(flatten)]
+    #[schemars(with = "ProblemType")]
     pub kind: ProblemKind,
     /// What is wrong this time, in one sentence.
     pub detail: String,
     /// What would work instead, where there is something.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub way_out: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct End {
     pub reason: EndReason,
     /// For people: the reason in a sentence.
     pub detail: String,
     pub iterations: u64,
     /// Of the last known state; absent when none was reached.
-    #[schema(required)]
+    #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
-    #[schema(required)]
+    #[serde(serialize_with = "finite")]
     pub relative_residual: Option<f64>,
     pub elapsed_ms: f64,
     pub flops: u64,
 }
 
 /// Why a stream ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum EndReason {
     Converged,

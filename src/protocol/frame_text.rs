@@ -91,7 +91,7 @@ impl FrameText {
             | FrameBody::Restored(_)
             | FrameBody::Durability(_)
             | FrameBody::Heartbeat(_)
-            | FrameBody::Error(_)
+            | FrameBody::Error { .. }
             | FrameBody::End(_) => {
                 ndjson::write_line(out, frame);
                 true

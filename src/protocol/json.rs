@@ -1,10 +1,11 @@
 //! JSON as the wire needs it: a reader that streams large arrays to where they are kept and keeps going
-//! after a wrong type, and a writer for frames. What the members mean is decided by their readers.
+//! after a wrong type, and a writer for the few responses that are sent at high rates. All others derive `Serialize`.
 //!
 //! The reader is our own for three reasons: arrays go straight into vectors, floats are exact, and one answer names
 //! several faults. Its tests read the same texts with serde_json and compare.
 
 mod fault;
+mod field;
 mod list;
 mod number;
 mod reader;
@@ -12,5 +13,6 @@ mod string;
 mod writer;
 
 pub use fault::{Fault, Faults, Malformed};
+pub use field::{finite, is_default};
 pub use reader::{JsonReader, Kind};
-pub use writer::{JsonObject, write_f64, write_string, write_u64};
+pub use writer::{JsonObject, to_vec, write_f64, write_string, write_u64};

@@ -1,9 +1,11 @@
 //! Ed25519 keys and signatures (RFC 8032) of validators and agents, and how bytes are written in documents.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
 use ed25519_dalek::Signer;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// `N` bytes, written as twice as many hexadecimal digits.
@@ -102,6 +104,20 @@ impl<const N: usize> fmt::Debug for Hex<N> {
 impl<const N: usize> Serialize for Hex<N> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         out.collect_str(self)
+    }
+}
+
+impl<const N: usize> JsonSchema for Hex<N> {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        format!("Hex{N}").into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "string", "pattern": format!("^[0-9a-fA-F]{{{}}}$", 2 * N) })
     }
 }
 

@@ -2,8 +2,6 @@
 //! says. Whether they are a matrix is checked where they are assembled; this file knows where in the
 //! request each of them stood.
 
-pub mod schema;
-
 use weir_solver::advanced::{MatrixArrays, SystemFault, SystemMember};
 
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
@@ -11,8 +9,9 @@ use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
 
 const FORMATS: [&str; 4] = ["csr", "csc", "coo", "dense"];
-const MATRIX_MEMBERS: [&str; 5] = ["rows", "cols", "nnz", "data", "format"];
-const ARRAYS: [&str; 5] = ["values", "row_indices", "col_indices", "row_pointers", "col_pointers"];
+pub(super) const MATRIX_MEMBERS: [&str; 5] = ["rows", "cols", "nnz", "data", "format"];
+pub(super) const ARRAYS: [&str; 5] =
+    ["values", "row_indices", "col_indices", "row_pointers", "col_pointers"];
 const EXPECTED_ARRAYS: &str = "`values` with `row_indices` and `col_pointers` (compressed columns), with \
      `col_indices` and `row_pointers` (compressed rows) or with `row_indices` and `col_indices` \
      (coordinates), or dense rows";

@@ -2,6 +2,7 @@
 //! type converts to and from the domain in its own file. No I/O.
 
 pub mod access_file;
+pub mod accuracy;
 pub mod agents;
 pub mod announcement;
 pub mod certificate;
@@ -20,9 +21,11 @@ pub mod options;
 pub mod picture;
 pub mod problem;
 pub mod record;
+pub mod request;
 pub mod request_text;
 pub mod schema;
 pub mod socket;
+pub mod solution;
 pub mod solve;
 pub mod spelling;
 pub mod sse;

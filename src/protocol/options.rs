@@ -1,8 +1,6 @@
 //! The options of a request: how to solve and how to announce it, from the JSON member `options`, from
 //! an uploaded part, or from the address.
 
-pub mod schema;
-
 use std::num::NonZeroU64;
 use std::str::FromStr;
 use std::time::Duration;
@@ -19,7 +17,7 @@ use crate::protocol::stream_options::{FLUSH_INTERVAL_MAX, StreamOptions, TIME_BU
 use crate::protocol::warning::Warning;
 
 /// Every option there is.
-const OPTIONS: [&str; 22] = [
+pub(super) const OPTIONS: [&str; 22] = [
     "method",
     "tolerance",
     "update_tolerance",

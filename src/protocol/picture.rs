@@ -1,13 +1,13 @@
 //! How `x` of a session may be drawn, as a document.
 
+use schemars::JsonSchema;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::layout::picture::{Picture, PicturedEntries};
 
 /// `GET /api/v1/sessions/{id}/picture`. Nodes are told by their number in `places`, from 0.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct PictureDocument {
     pub session_id: SessionId,
     pub system_version: SystemVersion,
@@ -15,11 +15,9 @@ pub struct PictureDocument {
     pub kind: PictureKind,
     /// Columns, lines and layers of a grid. Of several layers the middle one is shown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub sides: Option<[usize; 3]>,
     /// The unknown that each node shows, where some stand for all. Otherwise node `i` shows `x[i]`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub indices: Option<Vec<u32>>,
     /// How far to the right and down each node is; an edge is about 1 long. At most 10,000, none for a profile.
     pub places: Vec<[f64; 2]>,
@@ -27,16 +25,14 @@ pub struct PictureDocument {
     pub edges: Vec<[u32; 2]>,
     /// The diagonal entry of each node, where all unknowns are shown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub diagonal: Option<Vec<f64>>,
     /// The entries `[a_ij, a_ji]` of each edge `[i, j]`, where all unknowns are shown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub couplings: Option<Vec<[f64; 2]>>,
 }
 
 /// What the unknowns are.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PictureKind {
     /// Points of a grid, one line after the other.

@@ -2,55 +2,76 @@
 //! faults found by the layers below. What kinds of problems there are is in `kind`.
 
 mod kind;
-mod schema;
 
-pub use kind::ProblemKind;
+pub use kind::{ProblemKind, ProblemType};
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
+use serde::{Serialize, Serializer};
 use weir_solver::advanced::Refusal;
 
 use crate::policy::access::Right;
-use crate::protocol::json::{Fault, Faults, JsonObject, Malformed, write_string};
+use crate::protocol::json::{Fault, Faults, Malformed, finite, is_default, to_vec};
 
-/// One problem document.
-#[derive(Debug, Clone, PartialEq)]
+/// Why a request failed (RFC 9457).
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Problem {
+    #[serde(flatten)]
+    #[schemars(with = "ProblemType")]
     pub kind: ProblemKind,
     /// What is wrong this time, in one sentence.
     pub detail: String,
-    /// What is wrong with which member.
+    /// The errors in individual fields.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<ProblemEntry>,
-    /// Further entries that are not listed.
+    /// Number of further errors that are not listed.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(range(min = 1))]
     pub errors_omitted: u64,
-    /// What would work instead, where there is something.
+    /// A hint on what to do instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub way_out: Option<String>,
-    /// When to try again, where that helps; also a header.
+    /// Seconds after which a retry may succeed. Also sent as the `Retry-After` header.
+    #[serde(rename = "retry_after_s", serialize_with = "seconds")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<f64>")]
     pub retry_after: Option<Duration>,
-    /// What only some kinds have.
+    #[serde(flatten)]
     pub more: Option<Box<More>>,
 }
 
-/// What only some kinds of problems have.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum More {
-    /// The address of the server that has the session.
-    Owner(String),
-    /// The right that the caller lacks.
-    Needs(Right),
-    /// The limits that were reached.
-    ViolatedPolicies(Vec<&'static str>),
+fn seconds<S: Serializer>(duration: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+    duration.map(|duration| duration.as_secs_f64()).serialize(serializer)
 }
 
-/// One fault of a request.
-#[derive(Debug, Clone, PartialEq)]
+/// Fields that only some kinds of problems have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct More {
+    /// The URL of the server that owns the session, if that is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(url)]
+    pub owner: Option<String>,
+    /// The permission that the caller lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub needs: Option<Right>,
+    /// The rate limits that were exceeded.
+    #[serde(rename = "violated-policies", skip_serializing_if = "Vec::is_empty")]
+    pub violated_policies: Vec<&'static str>,
+}
+
+/// An error in one field of a request.
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct ProblemEntry {
-    /// JSON pointer into the body; `?name` for a parameter of the address.
+    /// JSON pointer into the body; `?name` for a query parameter.
     pub pointer: String,
     pub detail: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub expected: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub found: Option<String>,
-    /// The value that the server holds, where the fault depends on it.
+    /// The server's current value, if the error depends on it.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "finite")]
     pub held: Option<f64>,
 }
 
@@ -90,7 +111,7 @@ impl Problem {
     /// The session is at the server of this address.
     pub fn elsewhere(detail: impl Into<String>, owner: &str) -> Self {
         Self {
-            more: Some(Box::new(More::Owner(owner.to_owned()))),
+            more: Some(Box::new(More { owner: Some(owner.to_owned()), ..More::default() })),
             ..Self::new(ProblemKind::SessionElsewhere, detail)
         }
     }
@@ -105,7 +126,7 @@ impl Problem {
     pub fn forbidden(right: Right) -> Self {
         let detail = format!("this key or token does not allow to `{right}`");
         Self {
-            more: Some(Box::new(More::Needs(right))),
+            more: Some(Box::new(More { needs: Some(right), ..More::default() })),
             ..Self::new(ProblemKind::InsufficientRights, detail)
         }
     }
@@ -126,54 +147,8 @@ impl Problem {
 
     /// The document, as `application/problem+json`.
     pub fn to_json(&self) -> Vec<u8> {
-        let Self { kind, detail, errors, errors_omitted, way_out, retry_after, more } = self;
-        let mut out = Vec::with_capacity(256 + 128 * errors.len());
-        let mut document = JsonObject::open(&mut out);
-        document
-            .text("type", &format!("/problems/{}", kind.code()))
-            .text("title", kind.title())
-            .integer("status", u64::from(kind.status()))
-            .text("detail", detail);
-        if !errors.is_empty() {
-            document.array("errors", errors, write_entry);
-        }
-        if *errors_omitted > 0 {
-            document.integer("errors_omitted", *errors_omitted);
-        }
-        if let Some(way_out) = way_out {
-            document.text("way_out", way_out);
-        }
-        if let Some(retry_after) = retry_after {
-            document.number("retry_after_s", retry_after.as_secs_f64());
-        }
-        match more.as_deref() {
-            Some(More::Owner(owner)) => drop(document.text("owner", owner)),
-            Some(More::Needs(right)) => drop(document.text("needs", right.as_str())),
-            Some(More::ViolatedPolicies(policies)) => {
-                document
-                    .array("violated-policies", policies, |out, policy| write_string(out, policy));
-            }
-            None => {}
-        }
-        document.close();
-        out
+        to_vec(self)
     }
-}
-
-fn write_entry(out: &mut Vec<u8>, entry: &ProblemEntry) {
-    let ProblemEntry { pointer, detail, expected, found, held } = entry;
-    let mut object = JsonObject::open(out);
-    object.text("pointer", pointer).text("detail", detail);
-    if let Some(expected) = expected {
-        object.text("expected", expected);
-    }
-    if let Some(found) = found {
-        object.text("found", found);
-    }
-    if let Some(held) = held {
-        object.number("held", *held);
-    }
-    object.close();
 }
 
 fn place(pointer: &str) -> &str {

@@ -3,11 +3,13 @@
 //! are; frames are the same as in every other stream.
 
 mod reply;
-pub mod schema;
 mod unfinished;
 
-pub use reply::{Reply, join_request};
+pub use reply::{Reply, SocketAnswer, join_request};
 pub use unfinished::Unfinished;
+
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
@@ -18,10 +20,11 @@ use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
 
 /// Longest `request_id`, in bytes.
-const REQUEST_ID_BYTES_MAX: usize = 128;
+pub(super) const REQUEST_ID_BYTES_MAX: usize = 128;
 
 /// What a client asks for; `type` on the wire.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum MessageKind {
     SolveRequest,
     Subscribe,
@@ -35,7 +38,7 @@ pub enum MessageKind {
 }
 
 impl MessageKind {
-    const NAMES: [&str; 9] = [
+    pub(super) const NAMES: [&str; 9] = [
         "solve_request",
         "subscribe",
         "unsubscribe",
@@ -69,19 +72,24 @@ impl MessageKind {
 }
 
 /// How a client names a request, so that it knows its answer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
 pub enum RequestId {
-    Text(String),
+    Text(#[schemars(length(max = REQUEST_ID_BYTES_MAX))] String),
     Number(u64),
 }
 
 /// A request's name for itself and its type, to be repeated in the answer.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Asked {
-    /// `None` where it could not be read.
+    /// The type of the request, if it could be read.
+    #[serde(rename = "in_reply_to", skip_serializing_if = "Option::is_none")]
     pub kind: Option<MessageKind>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub request_id: Option<RequestId>,
     /// The version that the session of the request must contain.
+    #[serde(skip)]
     pub at_least: Option<SystemVersion>,
 }
 

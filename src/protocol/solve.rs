@@ -1,8 +1,6 @@
 //! A request to solve, from its bytes to the system that is asked about. Everything here is pure and
 //! may take hundreds of milliseconds for large systems: run it on a thread that serves nobody else.
 
-pub mod schema;
-
 use weir_solver::SolveOptions;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemFault};
 
@@ -15,7 +13,7 @@ use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
 /// Members of the request that are read; `type` and those not acted on are known, too.
-const MEMBERS: [&str; 8] =
+pub(super) const MEMBERS: [&str; 8] =
     ["type", "session_id", "matrix", "vector", "method", "options", "initial_guess", "flow_nexus"];
 
 /// A request whose members have the right types; whether they are a system is checked by

@@ -1,10 +1,27 @@
 //! Server-sent events (WHATWG HTML §9.2) around a frame's JSON line.
 
+use schemars::JsonSchema;
+
 use crate::ids::{FrameSequence, SessionId};
 use crate::protocol::frame::Frame;
+use crate::protocol::schema::reference;
 
 /// First bytes of a stream of events: how long a browser waits before it connects again.
 pub const STREAM_START: &[u8] = b"retry: 2000\n\n";
+
+/// A server-sent event. Its `id` is the value for `Last-Event-ID`.
+#[derive(JsonSchema)]
+#[schemars(extend("required" = []))]
+pub struct FrameEvent {
+    /// The `type` of the frame.
+    pub event: String,
+    pub id: String,
+    #[schemars(with = "String", extend("contentMediaType" = "application/json"))]
+    #[schemars(extend("contentSchema" = reference("Frame")))]
+    pub data: Frame,
+    /// Only in the first event, which has no other field: milliseconds before a browser reconnects.
+    pub retry: u32,
+}
 
 /// The number in a `Last-Event-ID` that this session gave; `None` for any other text.
 pub fn sequence_of(last_event_id: &str, session: SessionId) -> Option<FrameSequence> {

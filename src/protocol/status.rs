@@ -1,7 +1,7 @@
 //! What a session and a node say about themselves when asked.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 use weir_solver::{MethodName, PreconditionerName};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
@@ -13,44 +13,38 @@ use crate::protocol::frame::EndReason;
 use crate::protocol::timestamp::Timestamp;
 
 /// `GET /api/v1/status/{id}`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionStatus {
     pub session_id: SessionId,
     /// Whose session it is, where the server knows several tenants.
     #[serde(default, skip_serializing_if = "Tenant::is_default")]
-    #[schema(value_type = String, required = false)]
+    #[schemars(with = "String")]
     pub tenant: Tenant,
     /// The server that has it, where several share a store.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub owner: Option<String>,
     pub state: SessionState,
     /// Why it ended, once it has.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub end_reason: Option<EndReason>,
     pub system_version: SystemVersion,
     /// Whether `x` solves the system as it is at this version.
     pub settled: bool,
     /// The latest version that `x` is known to solve.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub settled_version: Option<SystemVersion>,
     /// What keeps the system from being solved before it is changed again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub obstacle: Option<String>,
     /// Present while this status may be stale: the lease of the session's server expired this many milliseconds ago, and
     /// another server may have taken the session over.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub outdated_ms: Option<u32>,
     /// The feeds that it follows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub feeds: Vec<FeedCursor>,
     /// Whether all of it would outlast the server; absent where it is not to.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub durability: Option<SessionDurability>,
     pub sequence: FrameSequence,
     pub opened_at: Timestamp,
@@ -62,17 +56,13 @@ pub struct SessionStatus {
     pub iteration: u64,
     /// True `‖b − A x‖₂` of the last announced state.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub residual_norm: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub relative_residual: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub convergence_rate: Option<f64>,
     /// Where the residual norm went over the last states.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub residual_trend: Option<ResidualTrend>,
     pub tolerance: f64,
     pub flops: u64,
@@ -81,14 +71,13 @@ pub struct SessionStatus {
 }
 
 /// `GET /api/v1/sessions/{id}/residuals`: the states that a session has announced last, oldest first.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct ResidualCourse {
     /// Iterations of all methods, of each state.
     pub iterations: Vec<u64>,
     /// True `‖b − A x‖₂` of each state.
     pub residual_norms: Vec<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub trend: Option<ResidualTrend>,
 }
 
@@ -103,7 +92,7 @@ impl From<&ResidualHistory> for ResidualCourse {
 }
 
 /// Where a residual norm went.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ResidualTrend {
     /// `falling`, `flat` or `rising`.
     pub course: Course,
@@ -120,7 +109,7 @@ impl From<Trend> for ResidualTrend {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SessionState {
     Running,
@@ -131,7 +120,7 @@ pub enum SessionState {
     Ended,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SessionDurability {
     Kept,
@@ -142,7 +131,7 @@ pub enum SessionDurability {
 }
 
 /// What a node holds and has done since it started.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct NodeStatus {
     pub draining: bool,
     pub uptime_ms: u64,
@@ -159,7 +148,6 @@ pub struct NodeStatus {
     pub refused_sessions_total: u64,
     /// Where sessions are kept; absent where they are not.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub store: Option<StoreStatus>,
     /// What the recorder counted; absent in a simulated world, where the trace has it all.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
@@ -167,7 +155,7 @@ pub struct NodeStatus {
 }
 
 /// `GET /api/v1/health`.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Health {
     pub status: HealthName,
     /// Of the server.
@@ -175,7 +163,7 @@ pub struct Health {
     pub node: NodeStatus,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HealthName {
     Ok,
@@ -198,36 +186,32 @@ impl From<NodeStatus> for Health {
 }
 
 /// `GET /api/v1/status`.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct NodeOverview {
     /// For callers who may read the figures of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub node: Option<NodeStatus>,
     /// Of this server, oldest first, then those of the others that share its store.
     pub sessions: Vec<SessionStatus>,
     /// Servers whose sessions are missing, because they have not answered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
     pub silent_nodes: Vec<String>,
 }
 
 /// `POST /api/v1/sessions/{id}/link`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct SessionLink {
     /// A page that shows the session.
     pub url: String,
     /// What stands for a key as `?link=` in addresses of the session; absent where nobody needs a key.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub link: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub expires_at: Option<Timestamp>,
 }
 
 /// How the keeping of sessions goes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct StoreStatus {
     /// `sync` or `interval`.
     pub durability: &'static str,
@@ -238,35 +222,30 @@ pub struct StoreStatus {
     pub restored_sessions: usize,
     /// What may cost sessions, as the store is set up.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
     pub warnings: Vec<String>,
 }
 
 /// `GET /api/v1/swarm`.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct SwarmStatus {
     /// The server that was asked first; none where no others can share its store.
     pub nodes: Vec<SwarmNode>,
     /// Where the server was given a list of them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
     pub validators: Vec<ValidatorStatus>,
     /// Validators that this server has caught since it started, each with its first case.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
     pub contradictions: Vec<Contradiction>,
     /// For callers who may read the figures of the node, where others can share its store.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub refused_links: Option<RefusedLinks>,
     /// Present while other servers may have taken over this server's sessions: the milliseconds since its lease expired.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub outdated_ms: Option<u32>,
 }
 
 /// Connections with other servers that this one has ended since it started, by the reason.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct RefusedLinks {
     /// No lease shows the key of the other side.
     pub unknown_key: u64,
@@ -277,14 +256,13 @@ pub struct RefusedLinks {
 }
 
 /// A server that holds a lease.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct SwarmNode {
     pub address: String,
     /// The machine, as it calls itself.
     pub host: String,
     /// For callers who may read the figures of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub sessions: Option<usize>,
     /// How long others wait for it if it does not renew its lease, in milliseconds.
     pub lease_left_ms: u64,
@@ -293,7 +271,7 @@ pub struct SwarmNode {
 }
 
 /// Counts since the node started.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct NodeTotals {
     pub quanta_total: u64,
     pub updates_total: u64,

@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use jiff::fmt::StdIoWrite;
 use jiff::fmt::temporal::DateTimePrinter;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
-use serde_json::json;
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
-
-use crate::protocol::schema::written;
 
 /// Microseconds since the Unix epoch.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
 #[serde(transparent)]
+#[schemars(with = "String", description = "RFC 3339, in UTC.", extend("format" = "date-time"))]
 pub struct Timestamp {
     pub unix_microseconds: i64,
 }
@@ -49,14 +46,6 @@ impl Serialize for Timestamp {
         serializer.serialize_str(std::str::from_utf8(&text).expect("digits and punctuation only"))
     }
 }
-
-impl PartialSchema for Timestamp {
-    fn schema() -> RefOr<Schema> {
-        written(json!({ "type": "string", "format": "date-time" }))
-    }
-}
-
-impl ToSchema for Timestamp {}
 
 #[cfg(test)]
 mod tests {

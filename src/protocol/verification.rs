@@ -1,11 +1,10 @@
 //! A check of a session's state on the wire: the request (which session, and which of its rows are looked
 //! at) and the result.
 
-pub mod schema;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ProbeId, SessionId, SystemVersion};
@@ -16,18 +15,17 @@ use crate::protocol::certificate::NONCE_MAX;
 use crate::protocol::certification::{
     CertificateRequest, Certification, DEADLINE, DEADLINE_MAX, Wanted,
 };
-use crate::protocol::json::{Fault, Faults, JsonObject, JsonReader, Malformed, write_f64};
+use crate::protocol::json::{Fault, Faults, JsonReader, Malformed, finite};
 use crate::protocol::matrix::unknown_member;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::{absent, read_session, text_of};
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
-use crate::protocol::warning::write_warning;
 
 /// Most rows that one request may name.
 pub const ROWS_MAX: usize = 10_000;
 
-const MEMBERS: [&str; 8] = [
+pub(super) const MEMBERS: [&str; 8] = [
     "session_id",
     "probe_count",
     "rows",
@@ -201,108 +199,121 @@ fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, Malformed>
     Ok(is_array.then_some(rows))
 }
 
-/// What a check came to.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+/// The result of recomputing rows of the residual.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VerificationResult {
-    pub probe_id: ProbeId,
-    /// The version and the iteration of the state that was looked at.
+    /// Identifies this check.
+    pub probe_id: String,
+    /// The version of the system that was checked.
     pub checked_version: SystemVersion,
+    /// The iteration of the state that was checked.
     pub iteration: u64,
-    pub claim: Claim,
-    pub verdict: Verdict,
+    /// The state claims to meet its tolerance, and no checked row contradicts that.
+    pub verified: bool,
+    /// The fraction of the checked rows that passed.
+    #[schemars(range(min = 0, max = 1))]
+    pub verification_score: f64,
+    /// Whether the state claims to meet its tolerance.
+    pub converged: bool,
+    /// The largest residual of a row, for each probe.
+    #[serde(serialize_with = "finite")]
+    pub residual_components: Vec<f64>,
+    /// `tolerance · ‖b‖₂`: the limit of the residual norm.
+    #[serde(serialize_with = "finite")]
+    pub residual_threshold: f64,
+    /// The residual norm over the checked rows.
+    #[serde(serialize_with = "finite")]
+    pub residual_norm_seen: f64,
+    /// The residual norm extrapolated to all rows; exact if all were checked.
+    #[serde(serialize_with = "finite")]
+    pub residual_norm_estimated: f64,
+    /// Number of distinct rows that were checked.
+    pub rows_probed: usize,
+    pub unknowns: usize,
+    /// All rows were checked.
     pub exhaustive: bool,
-    /// Rows that were drawn or named asked for a look at all of them.
+    /// The sampled or requested rows looked wrong, so all rows were checked.
     pub escalated: bool,
-    /// The session is going to mend what is at fault.
+    pub faults: RowFaults,
+    pub detection: Detection,
+    /// The tracked residual differs from the true one.
+    pub drift_detected: bool,
+    /// The session is going to correct what was found.
     pub correction_applied: bool,
     pub verification_time_ms: f64,
 }
 
-/// A result that was asked for.
-#[derive(Debug, Clone, PartialEq)]
+/// How likely a check of this many rows is to find faulty ones.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Detection {
+    /// The probability of finding a single faulty row.
+    #[schemars(range(min = 0, max = 1))]
+    pub one_row: f64,
+    /// The probability of finding a faulty row if one row in a hundred is faulty.
+    #[schemars(range(min = 0, max = 1))]
+    pub one_row_in_a_hundred: f64,
+    #[schemars(range(min = 0, max = 1))]
+    pub confidence: f64,
+    /// The smallest number of faulty rows that is detected with that confidence.
+    pub rows: Option<usize>,
+}
+
+impl VerificationResult {
+    /// Reports a verdict on a claim. The flags `exhaustive`, `escalated` and `correction_applied` and the time are
+    /// left for the caller to set.
+    pub fn new(
+        probe_id: ProbeId,
+        checked_version: SystemVersion,
+        iteration: u64,
+        claim: &Claim,
+        verdict: Verdict,
+    ) -> Self {
+        Self {
+            probe_id: probe_id.to_string(),
+            checked_version,
+            iteration,
+            verified: verdict.verified,
+            verification_score: verdict.score,
+            converged: claim.is_settled,
+            residual_components: verdict.components,
+            residual_threshold: claim.residual_threshold,
+            residual_norm_seen: verdict.residual_norm_seen,
+            residual_norm_estimated: verdict.residual_norm_estimated,
+            rows_probed: verdict.rows,
+            unknowns: claim.order,
+            exhaustive: false,
+            escalated: false,
+            faults: verdict.faults,
+            detection: Detection {
+                one_row: verdict.reach.detection(1),
+                one_row_in_a_hundred: verdict.reach.detection(claim.order.div_ceil(100)),
+                confidence: CONFIDENCE,
+                rows: verdict.reach.detectable(),
+            },
+            drift_detected: verdict.faults.untracked > 0,
+            correction_applied: false,
+            verification_time_ms: 0.0,
+        }
+    }
+}
+
+/// The result of a check that a client requested.
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct VerifyAnswer {
-    pub session: SessionId,
+    #[schemars(extend("const" = Self::TYPE))]
+    pub r#type: &'static str,
+    pub session_id: SessionId,
     pub timestamp: Timestamp,
+    pub system_version: SystemVersion,
+    #[serde(flatten)]
     pub result: VerificationResult,
+    #[serde(flatten)]
     pub certification: Option<Certification>,
     pub warnings: Vec<Warning>,
 }
 
-/// The answer, `application/json`.
-pub fn to_json(answer: &VerifyAnswer) -> Vec<u8> {
-    let VerifyAnswer { session, timestamp, result, certification, warnings } = answer;
-    let mut out = Vec::with_capacity(1_024 + 24 * result.verdict.components.len());
-    let mut document = JsonObject::open(&mut out);
-    document
-        .text("type", "verification_result")
-        .text("session_id", &session.to_string())
-        .plain_text("timestamp", &timestamp.rfc3339())
-        .integer("system_version", result.checked_version.0);
-    write_result(&mut document, result);
-    if let Some(Certification { certified, signed, quorum, witnesses, certificate }) = certification
-    {
-        document
-            .flag("certified", *certified)
-            .value("signed", signed)
-            .value("quorum", quorum)
-            .value("witnesses", witnesses);
-        if let Some(certificate) = certificate {
-            document.value("certificate", certificate);
-        }
-    }
-    document.array("warnings", warnings, write_warning);
-    document.close();
-    out
-}
-
-/// Adds the members of a result to a document or a frame.
-pub fn write_result(object: &mut JsonObject<'_>, result: &VerificationResult) {
-    let VerificationResult {
-        probe_id,
-        checked_version,
-        iteration,
-        claim,
-        verdict,
-        exhaustive,
-        escalated,
-        correction_applied,
-        verification_time_ms,
-    } = result;
-    object
-        .text("probe_id", &probe_id.to_string())
-        .integer("checked_version", checked_version.0)
-        .integer("iteration", *iteration)
-        .flag("verified", verdict.verified)
-        .number("verification_score", verdict.score)
-        .flag("converged", claim.is_settled)
-        .array("residual_components", &verdict.components, |out, &size| write_f64(out, size))
-        .number("residual_threshold", claim.residual_threshold)
-        .number("residual_norm_seen", verdict.residual_norm_seen)
-        .number("residual_norm_estimated", verdict.residual_norm_estimated)
-        .integer("rows_probed", verdict.rows as u64)
-        .integer("unknowns", claim.order as u64)
-        .flag("exhaustive", *exhaustive)
-        .flag("escalated", *escalated)
-        .object("faults", |object| write_faults(object, &verdict.faults))
-        .object("detection", |object| {
-            object
-                .number("one_row", verdict.reach.detection(1))
-                .number("one_row_in_a_hundred", verdict.reach.detection(claim.order.div_ceil(100)))
-                .number("confidence", CONFIDENCE)
-                .optional_integer("rows", verdict.reach.detectable().map(|rows| rows as u64));
-        })
-        .flag("drift_detected", verdict.faults.untracked > 0)
-        .flag("correction_applied", *correction_applied)
-        .number("verification_time_ms", *verification_time_ms);
-}
-
-fn write_faults(object: &mut JsonObject<'_>, faults: &RowFaults) {
-    let RowFaults { over_tolerance, untracked, altered, first_row } = faults;
-    object
-        .integer("over_tolerance", *over_tolerance as u64)
-        .integer("untracked", *untracked as u64)
-        .integer("altered", *altered as u64)
-        .optional_integer("first_row", first_row.map(|row| row as u64));
+impl VerifyAnswer {
+    pub const TYPE: &str = "verification_result";
 }
 
 #[cfg(test)]

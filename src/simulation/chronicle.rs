@@ -236,7 +236,7 @@ impl Chronicle {
             }
             FrameBody::ConvergenceSignal(signal) => {
                 let settled = signal.settled_version.map_or(version, |settled| settled.0);
-                (signal.residual_norm, signal.converged.then_some(settled))
+                (signal.current_state.residual_norm, signal.converged.then_some(settled))
             }
             _ => return,
         };

@@ -51,19 +51,19 @@ pub fn describe(frame: &Frame) -> String {
         FrameBody::Correction(made) => describe_correction(made),
         FrameBody::ConvergenceSignal(signal) => format!(
             "residual {:.2e} threshold {:.2e} converged {}{}",
-            signal.residual_norm,
-            signal.residual_threshold,
+            signal.current_state.residual_norm,
+            signal.criteria.residual_threshold,
             signal.converged,
             solved_before(frame, signal.settled_version),
         ),
         FrameBody::VerificationResult(result) => format!(
             "verified {} at version {} iteration {}: {} of {} rows, score {:.3}{}",
-            result.verdict.verified,
+            result.verified,
             result.checked_version.0,
             result.iteration,
-            result.verdict.rows,
-            result.claim.order,
-            result.verdict.score,
+            result.rows_probed,
+            result.unknowns,
+            result.verification_score,
             if result.escalated { ", escalated" } else { "" },
         ),
         FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
@@ -73,7 +73,7 @@ pub fn describe(frame: &Frame) -> String {
             format!("from {}, goes on after {}", gap.from_sequence.0, gap.continues_after.0)
         }
         FrameBody::Heartbeat(heartbeat) => format!("iteration {}", heartbeat.iteration),
-        FrameBody::Error(error) => error.detail.clone(),
+        FrameBody::Error { problem: error } => error.detail.clone(),
         FrameBody::End(end) => {
             format!("{} after {} iterations", end.reason.as_str(), end.iterations)
         }
@@ -81,20 +81,20 @@ pub fn describe(frame: &Frame) -> String {
     format!("#{sequence} {name}: {rest}")
 }
 
-fn describe_correction(made: &CorrectionMade) -> String {
-    let severity = made.severity.map_or_else(String::new, |severity| format!(" of {severity:.3}"));
-    let norm = match (made.believed_norm, made.residual_norm) {
+fn describe_correction(CorrectionMade { cause, action, effect, .. }: &CorrectionMade) -> String {
+    let severity = cause.severity.map_or_else(String::new, |severity| format!(" of {severity:.3}"));
+    let norm = match (effect.believed_residual_norm, effect.residual_norm) {
         (Some(believed), Some(norm)) => format!("residual {believed:.2e} to {norm:.2e}, "),
         (None, Some(norm)) => format!("residual {norm:.2e}, "),
         (_, None) => String::new(),
     };
-    let weight = made.damping.map_or_else(String::new, |weight| format!(", weight {weight:.3}"));
-    let repaired = match made.repaired_rows {
+    let weight = effect.damping.map_or_else(String::new, |weight| format!(", weight {weight:.3}"));
+    let repaired = match effect.repaired_rows {
         0 => String::new(),
         rows => format!(", {rows} rows repaired"),
     };
-    let (action, cause) = (made.action.as_str(), made.cause.as_str());
-    let (method, preconditioner) = (made.method, made.preconditioner);
+    let (action, cause) = (action.as_str(), cause.kind.as_str());
+    let (method, preconditioner) = (effect.method, effect.preconditioner);
     format!(
         "{action} for {cause}{severity}: {norm}{method} with {preconditioner}{weight}{repaired}"
     )

@@ -167,7 +167,7 @@ impl KnownSystem {
 pub fn accusation(frame: &Frame) -> Option<String> {
     match &frame.body {
         FrameBody::VerificationResult(result) => {
-            let row = result.verdict.faults.first_row?;
+            let row = result.faults.first_row?;
             Some(format!("row {row} is said not to be what it was"))
         }
         FrameBody::End(end) if end.reason == EndReason::Corrupted => {

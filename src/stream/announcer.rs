@@ -299,7 +299,7 @@ fn is_passing(body: &FrameBody) -> bool {
             | FrameBody::MethodChanged(_)
             | FrameBody::Correction(_)
             | FrameBody::Durability(_)
-            | FrameBody::Error(_)
+            | FrameBody::Error { .. }
     )
 }
 
@@ -313,7 +313,7 @@ fn is_lasting(body: &FrameBody) -> bool {
         | FrameBody::Restored(_)
         | FrameBody::Durability(_)
         | FrameBody::Solution(_)
-        | FrameBody::Error(_)
+        | FrameBody::Error { .. }
         | FrameBody::End(_) => true,
         FrameBody::Snapshot(_)
         | FrameBody::Gap(_)

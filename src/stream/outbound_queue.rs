@@ -270,6 +270,7 @@ mod tests {
 
     use super::*;
     use crate::ids::{FrameSequence, SessionId, SystemVersion};
+    use crate::protocol::frame::{ConvergenceCriteria, ConvergenceState};
     use crate::protocol::frame::{Heartbeat, Performance};
     use crate::protocol::timestamp::Timestamp;
 
@@ -382,12 +383,16 @@ mod tests {
             let accepted = CostsAccepted { updates: round % 7, ..CostsAccepted::default() };
             updates += accepted.updates;
             let signal = ConvergenceSignal {
-                swarm_agreement: None,
-                swarm_consensus: None,
-                residual_threshold: 1.0,
-                consecutive_iterations: 1,
-                residual_norm: 0.5,
-                iterations_below_threshold: round,
+                criteria: ConvergenceCriteria {
+                    residual_threshold: 1.0,
+                    consecutive_iterations: 1,
+                    swarm_agreement: None,
+                },
+                current_state: ConvergenceState {
+                    residual_norm: 0.5,
+                    iterations_below_threshold: round,
+                    swarm_consensus: None,
+                },
                 converged: true,
                 settled_version: None,
                 skipped: 0,

@@ -4,8 +4,6 @@
 //! version may add members that have a default. It has to read all that this version writes, and may send a new kind of
 //! message only to nodes of its own version. `tests/fuzz/corpus/link` holds messages as this version writes them.
 
-mod frames;
-
 use std::io::{self, Write};
 use std::sync::Arc;
 
@@ -132,7 +130,7 @@ pub enum Answer {
     Deleted,
     /// The answering node has this session.
     Session(SessionId),
-    Frames(#[serde(with = "frames")] Vec<Arc<Frame>>),
+    Frames(Vec<Arc<Frame>>),
     Sessions(Vec<SessionStatus>),
     Room(Room),
     Certification(Box<Certification>),

@@ -234,7 +234,7 @@ async fn a_system_that_became_singular_is_told_and_can_be_mended() {
 
     let gone: Vec<SourcedDelta> = (0..30).map(|col| entry(4, col, 0.0, None)).collect();
     node.apply_costs(session, gone).await.unwrap();
-    listener.until(|frame| matches!(frame.body, FrameBody::Error(_))).await;
+    listener.until(|frame| matches!(frame.body, FrameBody::Error { .. })).await;
     judge.dense[4] = vec![0.0; 30];
     judge.dense[4][4] = 3.0;
     let verdicts =

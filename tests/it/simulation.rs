@@ -75,7 +75,7 @@ fn told<'s, T>(
 
 fn corrections(story: &Story, session: &str) -> Vec<(Correction, Cause)> {
     told(story, session, |body| match body {
-        FrameBody::Correction(made) => Some((made.action, made.cause)),
+        FrameBody::Correction(made) => Some((made.action, made.cause.kind)),
         _ => None,
     })
 }
@@ -180,15 +180,15 @@ fn memory_that_is_altered_is_found_and_mended_or_the_session_says_that_it_is_los
     ];
     assert_eq!(corrections(&story, "resting"), healed);
     let repaired = told(&story, "resting", |body| match body {
-        FrameBody::Correction(made) => Some(made.repaired_rows),
+        FrameBody::Correction(made) => Some(made.effect.repaired_rows),
         _ => None,
     });
     assert_eq!(repaired, [0, 1]);
-    assert!(checks(&story, "resting").last().unwrap().verdict.verified, "{story}");
+    assert!(checks(&story, "resting").last().unwrap().verified, "{story}");
     for session in ["lost", "solving"] {
         assert_eq!(end_of(&story, session).1, EndReason::Corrupted, "{session}");
         let errors = told(&story, session, |body| match body {
-            FrameBody::Error(error) => Some(error),
+            FrameBody::Error { problem } => Some(problem),
             _ => None,
         });
         assert_eq!(errors[0].kind, ProblemKind::Corrupted);
@@ -197,7 +197,7 @@ fn memory_that_is_altered_is_found_and_mended_or_the_session_says_that_it_is_los
         assert_eq!(solutions(&story, session), usize::from(session == "lost"), "{session}");
     }
     assert_eq!(corrections(&story, "unmended"), []);
-    let is_found = checks(&story, "unmended").iter().any(|check| !check.verdict.verified);
+    let is_found = checks(&story, "unmended").iter().any(|check| !check.verified);
     assert!(is_found, "what is not mended is told all the same: {story}");
 }
 
@@ -232,17 +232,17 @@ fn states_are_checked_as_they_come_and_found_true_or_not_there_yet() {
     let checking: f64 = live.iter().map(|check| check.verification_time_ms).sum();
     // They may take 2 % of the work.
     assert!(live.len() >= 20 && checking < 0.025 * working, "{checking} ms of {working} ms");
-    let drawn = live.iter().filter(|check| check.verdict.rows < check.claim.order);
+    let drawn = live.iter().filter(|check| check.rows_probed < check.unknowns);
     assert!(drawn.count() >= 3, "{live:#?}");
     for check in &live {
-        assert!(check.verdict.score > 0.999 || !check.verdict.verified, "{check:?}");
+        assert!(check.verification_score > 0.999 || !check.verified, "{check:?}");
         assert!(!check.escalated, "a true state was suspected: {check:?}");
     }
     let slow = checks(&outcome.trace, "slow");
     let (last, before) = slow.split_last().unwrap();
     assert!(before.len() >= 2, "{slow:#?}");
-    assert!(before.iter().all(|check| !check.verdict.verified), "{slow:#?}");
-    assert!(last.verdict.verified && last.verdict.rows == last.claim.order, "{last:?}");
+    assert!(before.iter().all(|check| !check.verified), "{slow:#?}");
+    assert!(last.verified && last.rows_probed == last.unknowns, "{last:?}");
 }
 
 #[test]

@@ -469,7 +469,8 @@ fn exceeded(what: &str, policies: Vec<&'static str>, retry_after: Duration) -> P
     let detail = format!("{what}, by the limits `{}`", policies.join("` and `"));
     let problem = Problem::new(ProblemKind::QuotaExceeded, detail).with_retry_after(retry_after);
     let problem = problem.with_way_out("`limits` in the server's access.yaml sets others");
-    Problem { more: Some(Box::new(More::ViolatedPolicies(policies))), ..problem }
+    let more = More { violated_policies: policies, ..More::default() };
+    Problem { more: Some(Box::new(more)), ..problem }
 }
 
 fn problem_of(no_holder: NoHolder) -> Problem {

@@ -4,6 +4,7 @@
 mod authenticator;
 mod link;
 mod proxies;
+mod rule;
 mod signatures;
 mod tokens;
 
@@ -25,13 +26,14 @@ use futures_util::future::LocalBoxFuture;
 pub use authenticator::{Authenticator, Credential, KeySource, KeySourceFault, StreamPlace};
 pub use link::LinkSecret;
 pub use proxies::Proxy;
+pub use rule::{AccessRule, AccessRules};
 
 use crate::http::access::authenticator::Pass;
 use crate::http::access::proxies::client_address;
 use crate::http::error::HttpProblem;
 use crate::http::shared::Shared;
 use crate::ids::{SessionId, SystemVersion};
-use crate::node::Node;
+use crate::node::{Node, NodeError};
 use crate::policy::access::Tenant;
 use crate::policy::quota::{Standing, Subject};
 use crate::protocol::frame::{End, EndReason};
@@ -43,11 +45,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a stream goes on while the issuer of its token does not answer.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(300);
-
-/// Changes and solutions of live sessions are no requests to be counted: a session takes as many as it can work in, and
-/// lets others wait.
-const NOT_COUNTED: [&str; 3] =
-    ["/api/v1/sessions/{id}/costs", "/api/v1/sessions/{id}/solution", "/api/v1/swarm/costs"];
 
 /// The way to the node. Only an [`Access`] leads through it.
 pub struct Door {
@@ -80,6 +77,7 @@ pub struct Access {
     /// The node as this caller may use it.
     pub node: Node,
     pub shared: Data<Shared>,
+    rule: AccessRule,
     visitor: Option<Rc<Visitor>>,
 }
 
@@ -111,6 +109,15 @@ impl FromRequest for Access {
 }
 
 impl Access {
+    /// Checks the permission that the endpoint's [`AccessRule`] states. A handler calls it after it has validated the
+    /// URL and headers, and before it reads the body or uses the node.
+    ///
+    /// # Errors
+    /// 403.
+    pub fn authorize(&self) -> Result<(), NodeError> {
+        self.rule.right.map_or(Ok(()), |right| self.node.require(right))
+    }
+
     /// Makes reads and updates fail unless their session contains `version`.
     #[must_use]
     pub fn at_least(self, version: Option<SystemVersion>) -> Self {
@@ -120,7 +127,7 @@ impl Access {
     async fn of(request: &HttpRequest) -> Result<Self, Problem> {
         let (door, shared) = (request.app_data::<Data<Door>>(), request.app_data::<Data<Shared>>());
         let (door, shared) = door.zip(shared).expect("every server has both");
-        let shared = shared.clone();
+        let (shared, rule) = (shared.clone(), AccessRule::of(request));
         let Some(authenticator) = &door.authenticator else {
             if request.headers().contains_key("x-forwarded-for") {
                 static TOLD: Once = Once::new();
@@ -131,14 +138,14 @@ impl Access {
                     );
                 });
             }
-            return Ok(Self { node: door.node.clone(), shared, visitor: None });
+            return Ok(Self { node: door.node.clone(), shared, rule, visitor: None });
         };
         let header = request.headers().get(AUTHORIZATION);
         let credential = Credential::of(header, request.query_string());
         let address = client_address(request, &door.proxies).map(Subject::of_address);
         let shown = credential.as_ref().ok().and_then(Option::as_ref);
-        let is_counted = !request.match_pattern().is_some_and(|it| NOT_COUNTED.contains(&&*it));
-        let (admitted, standing) = authenticator.admit(shown, address.as_ref(), is_counted).await;
+        let (admitted, standing) =
+            authenticator.admit(shown, address.as_ref(), rule.is_rate_limited).await;
         request.extensions_mut().insert(standing);
         let (credential, pass) = (credential?, admitted?);
         let authenticator = Arc::clone(authenticator);
@@ -146,7 +153,7 @@ impl Access {
         let came = shared.clock.now();
         let credential = credential.expect("whoever shows nothing is not let in");
         let visitor = Some(Rc::new(Visitor { authenticator, credential, pass, address, came }));
-        Ok(Self { node, shared, visitor })
+        Ok(Self { node, shared, rule, visitor })
     }
 
     /// The same caller with his next token, which takes the place of the one that is about to end.
@@ -174,7 +181,7 @@ impl Access {
         let (authenticator, address) = (Arc::clone(authenticator), address.clone());
         let came = self.clock.now();
         let visitor = Some(Rc::new(Visitor { authenticator, credential, pass, address, came }));
-        Ok(Self { node, shared: self.shared.clone(), visitor })
+        Ok(Self { node, shared: self.shared.clone(), rule: self.rule, visitor })
     }
 
     /// To be asked before something is done that was asked for long ago: a body may take its time, and so may a solution

@@ -1,24 +1,47 @@
 //! Agents join, are listed and are removed. Their reports come where updates do, in `costs`.
 
+use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
 use crate::http::request::body::{BodyKind, kind_of};
 use crate::http::request::negotiation::negotiate;
 use crate::node::AgentError;
 use crate::policy::access::Right;
-use crate::protocol::agents::{Introduction, roster_problem, roster_to_json};
+use crate::protocol::agents::{Agents, Introduction, Joined, roster_problem, roster_to_json};
+use crate::protocol::problem::ProblemKind;
+use crate::protocol::request::JoinRequest;
 
-/// `POST /api/v1/swarm/join`.
-pub async fn join(
+pub const JOIN_SWARM: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/swarm/join",
+    access: AccessRule::needs(Right::Change),
+    handler: |route| route.to(join),
+    operation: |operation| {
+        use ProblemKind::*;
+        operation
+            .named("joinSwarm", Tag::Costs, "Join as an agent")
+            .description(
+                "An agent may [report costs](/api/v1/docs#reports-of-many-agents) to any server. \
+                 It may join again with the same key.",
+            )
+            .body_of::<JoinRequest>("application/json")
+            .json::<Joined>(200, "The agent has joined")
+            .problems(&[AgentConflict, TooManyAgents, AgentsFixed])
+    },
+};
+
+async fn join(
     request: HttpRequest,
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    access.node.require(Right::Change)?;
+    access.authorize()?;
     let (_, encoding) = kind_of(&request, &[BodyKind::Json])?;
     let bytes_of = |text: &[u8]| text.len() as u64;
     let agent = access
@@ -30,15 +53,44 @@ pub async fn join(
     Ok(HttpResponse::Ok().json(agent.welcome(access.node.has_listed_agents())))
 }
 
-/// `GET /api/v1/swarm/agents`.
-pub async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
+pub const LIST_AGENTS: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/swarm/agents",
+    access: AccessRule::needs(Right::Change),
+    handler: |route| route.to(list),
+    operation: |operation| {
+        operation
+            .named("listAgents", Tag::Costs, "The agents")
+            .description("The agents of the caller's tenant, or the server's fixed list.")
+            .json::<Agents>(200, "Their names and keys")
+            .problems(&[ProblemKind::NotAcceptable])
+    },
+};
+
+async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let agents = roster_to_json(&*access.node.agents().await?, access.node.has_listed_agents());
+    access.authorize()?;
+    let roster = access.node.agents().await?;
+    let agents = roster_to_json(&roster, access.node.has_listed_agents());
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(agents))
 }
 
-/// `DELETE /api/v1/swarm/agents/{node_id}`.
-pub async fn remove(name: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
+pub const REMOVE_AGENT: Endpoint = Endpoint {
+    method: Method::DELETE,
+    path: "/api/v1/swarm/agents/{node_id}",
+    access: AccessRule::needs(Right::Change),
+    handler: |route| route.to(remove),
+    operation: |operation| {
+        operation
+            .named("removeAgent", Tag::Costs, "Remove an agent")
+            .description("Its values stay in their sessions until they are withdrawn.")
+            .response(204, "No agent has this name any longer")
+            .problems(&[ProblemKind::AgentsFixed, ProblemKind::NotFound])
+    },
+};
+
+async fn remove(name: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
+    access.authorize()?;
     access.node.remove_agent(&name).await.map_err(|error| problem(&name, error))?;
     Ok(HttpResponse::NoContent().finish())
 }

@@ -2,38 +2,65 @@
 
 use std::time::Duration;
 
+use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
 use crate::http::api::solution::json_with;
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
 use crate::http::request::address::{
     WAIT_DEFAULT, at_least_of, query_pairs, read_at_least, read_wait, session_of,
 };
 use crate::http::request::negotiation::negotiate;
 use crate::ids::{SessionId, SystemVersion};
+use crate::policy::access::Right;
+use crate::protocol::certificate::Certificate;
 use crate::protocol::certification::{CertificateRequest, Certification, Said, Wanted};
-use crate::protocol::json::{Fault, Faults, JsonObject};
+use crate::protocol::json::{Fault, Faults};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// Waits for the first one, or for that of a version.
-pub async fn certificate(
+pub const GET_CERTIFICATE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions/{id}/certificate",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(certificate),
+    operation: |operation| {
+        use ProblemKind::*;
+        let wait = format!("How long to wait at most; {} by default.", WAIT_DEFAULT.as_millis());
+        operation
+            .named("getCertificate", Tag::Sessions, "The latest certificate")
+            .description(
+                "A statement about a solved state that a quorum of validators has signed. The \
+                 request waits if there is none yet.",
+            )
+            .flag("settled", "Wait for a certificate of the current version.")
+            .at_least("Wait for a certificate of this version or a later one.")
+            .wait_ms(&wait)
+            .flag("include_solution", "Whether it includes its `x`.")
+            .json::<Certificate>(200, "The certificate")
+            .problems(&[InvalidQuery, UnknownSession, NotAcceptable, NotCertified, SessionEnded])
+            .problems(&[NoQuorum, SolutionNotReady, Busy, TooManySessions, ServerMemory])
+    },
+};
+
+async fn certificate(
     request: HttpRequest,
     path: Path<String>,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let (session, asked) = (session_of(&path)?, asked_of(&request)?);
-    let outcome = certify(&access.at_least(at_least_of(&request)?), session, asked).await?;
-    let certificate = outcome.certificate.as_ref().ok_or_else(|| no_quorum(&outcome))?;
-    let mut head = vec![];
-    JsonObject::open(&mut head)
-        .value("statement", &certificate.statement)
-        .value("signatures", &certificate.signatures);
+    let access = access.at_least(at_least_of(&request)?);
+    access.authorize()?;
+    let mut outcome = certify(&access, session, asked).await?;
+    let mut certificate = outcome.certificate.take().ok_or_else(|| no_quorum(&outcome))?;
+    let x = certificate.x.take();
     let mut response = HttpResponse::Ok();
     response.insert_header(("cache-control", "no-store"));
-    Ok(json_with(response, head, certificate.x.clone()))
+    Ok(json_with(response, &certificate, x))
 }
 
 /// # Errors

@@ -10,19 +10,23 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
+use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::future::{Either, join_all, select};
+use serde_json::json;
 
 pub use crate::http::api::costs::pending_updates::PendingUpdates;
 
 use weir_formats::numpy::inflated_bytes;
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
 use crate::http::api::costs::addressed::{Addressed, addressed};
 use crate::http::api::costs::pending_updates::Answered;
 use crate::http::api::costs::stream::answer_lines;
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::{Operation, Tag};
 use crate::http::request::address::session_of;
 use crate::http::request::body::{BodyEncoding, BodyKind, kind_of};
 use crate::http::request::form::check_inflated;
@@ -32,10 +36,11 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::policy::access::Right;
 use crate::policy::durability::life_of;
 use crate::protocol::costs::{
-    CostAnswer, CostBody, CostUpdate, EDITS_MAX, ReadUpdate, Receipt, read_body, write_answer,
-    write_answers,
+    CostAnswer, CostBody, CostResponse, CostStreamLine, CostUpdate, EDITS_MAX, NAME_BYTES_MAX,
+    ReadUpdate, Receipt, read_body, write_answer, write_answers,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::{self, CostRequest};
 use crate::protocol::warning::Warning;
 
 /// An item of a body is an edit at most (40 to 48 bytes), beside the arrays that it was read into (12).
@@ -47,8 +52,69 @@ const ARRAY_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a session is asked whether it takes changes at all.
 const PROBE_LIMIT: Duration = Duration::from_millis(20);
 
-/// `POST /api/v1/swarm/costs`, with the session in each update or in `?session_id=`.
-pub async fn of_any_session(
+pub const CHANGE_COSTS: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/sessions/{id}/costs",
+    access: AccessRule::needs(Right::Change).without_rate_limit(),
+    handler: |route| route.to(of_session),
+    operation: |operation| describe(operation.named("changeCosts", Tag::Costs, "Change costs")),
+};
+
+pub const CHANGE_COSTS_ANYWHERE: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/swarm/costs",
+    access: AccessRule::needs(Right::Change).without_rate_limit(),
+    handler: |route| route.to(of_any_session),
+    operation: |operation| {
+        describe(operation)
+            .named("changeCostsAnywhere", Tag::Costs, "Change costs of several sessions")
+            .query(
+                "session_id",
+                "The session of all updates. Without it, each names its own session or a feed.",
+                json!({ "type": "string", "format": "uuid" }),
+            )
+            .problems(&[ProblemKind::TooManyFeeds])
+    },
+};
+
+fn describe(operation: Operation<'_>) -> Operation<'_> {
+    use ProblemKind::*;
+    const ARRAYS: &str = "The output of `numpy.savez`: `delta_indices` and `delta_values` are added to `b`, \
+        `rhs_indices` and `rhs_values` set it, and `matrix_rows`, `matrix_cols` and `matrix_values` set entries of \
+        `A`. Each may be absent.";
+    const LINES: &str = "One `CostUpdate` or `CostReport` per line.";
+    let name = json!({ "type": "string", "minLength": 1, "maxLength": NAME_BYTES_MAX });
+    let sequence = json!({ "type": "integer", "minimum": 0 });
+    let acknowledge = json!({ "type": "string", "enum": ["each", "refused"], "default": "each" });
+    let arrays = json!({ "type": "string", "format": "binary", "description": ARRAYS });
+    operation
+        .description(
+            "One update or report, or an array of them, each with its own acknowledgement. With a stream of lines \
+             the request stays open, and each line is acknowledged as soon as it is applied.",
+        )
+        .query("source_node", "The sender of an update that is a NumPy archive.", name)
+        .query("sequence", "Its sequence number, which makes a retry idempotent.", sequence)
+        .at_least(
+            "Keeps updates in order across a failover: set it to the version of your previous update.",
+        )
+        .query("acknowledge", "Which lines of a stream are acknowledged.", acknowledge)
+        .wait_ms(
+            "Wait up to this many milliseconds until the accepted changes are solved. Not for streams of lines.",
+        )
+        .body_of::<CostRequest>("application/json")
+        .body_example("application/json", request::CostUpdate::example())
+        .body("application/x-ndjson", json!({ "type": "string", "description": LINES }))
+        .body_example("application/x-ndjson", format!("{}\n", request::CostUpdate::example()))
+        .body("application/x-npz", arrays)
+        .json::<CostResponse>(200, "The update was accepted, or the outcomes of an array or a stream")
+        .content_of::<CostStreamLine>(200, "application/x-ndjson")
+        .problems(&[InvalidQuery, UnknownSession, InvalidCosts, StaleCosts, UpdateNameTaken])
+        .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyChanges, TooManySessions])
+        .problems(&[ServerMemory, OutcomeUnknown, ReportedCosts, UnknownAgent, InvalidSignature])
+        .problems(&[AgentConflict, TooManyAgents])
+}
+
+async fn of_any_session(
     request: HttpRequest,
     payload: Payload,
     access: Access,
@@ -57,8 +123,7 @@ pub async fn of_any_session(
     answer(request, payload, access, addressed).await
 }
 
-/// `POST /api/v1/sessions/{id}/costs`.
-pub async fn of_session(
+async fn of_session(
     request: HttpRequest,
     path: Path<String>,
     payload: Payload,
@@ -74,7 +139,7 @@ async fn answer(
     access: Access,
     addressed: Addressed,
 ) -> Result<HttpResponse, HttpProblem> {
-    access.node.require(Right::Change)?;
+    access.authorize()?;
     if addressed.wait.is_some() {
         access.node.require(Right::Read)?;
     }

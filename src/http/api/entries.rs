@@ -4,32 +4,67 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
+use serde_json::json;
 use weir_solver::advanced::entries::InquiryFault;
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
 use crate::http::request::address::at_least_of;
 use crate::http::request::intake::AskedEntries;
 use crate::http::request::negotiation::negotiate;
 use crate::policy::access::Right;
 use crate::protocol::entries::{
-    AnswerGround, EntriesAnswer, EntriesOfSession, EntriesOptions, PreparedEntries, ask, to_json,
+    AnswerGround, EntriesAnswer, EntriesDocument, EntriesOfSession, EntriesOptions,
+    PreparedEntries, ask, to_json,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::{EntriesRequest, EntriesUpload, SystemUpload};
 use crate::runtime::clock::Clock;
 use crate::session::messages::QuestionUnavailable;
 use crate::session::question::{EntriesQuestion, EntriesState};
 
-/// Answers for entries; a client that leaves ends the work on its answer.
-pub async fn entries(
+pub const GET_ENTRIES: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/entries",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(entries),
+    operation: |operation| {
+        use ProblemKind::*;
+        let matrix = SystemUpload::EXAMPLE_MATRIX;
+        let parts =
+            json!({ "matrix": matrix, "vector": "1\n2\n3\n", "options": { "entries": [1] } });
+        operation
+            .named("getEntries", Tag::Tools, "Some entries only")
+            .description(
+                "Entries of the solution of a system or of a live session, each with its error \
+                 bound and the work it took.",
+            )
+            .reads_your_writes()
+            .body_of::<EntriesRequest>("application/json")
+            .body_example("application/json", EntriesRequest::example())
+            .body_of::<EntriesUpload>("multipart/form-data")
+            .body_example("multipart/form-data", parts)
+            .json::<EntriesDocument>(200, "The entries")
+            .problems(&[UnknownSession, NotLive, SessionEnded, TooManyChanges, TooManySessions])
+            .problems(&[ServerMemory, InvalidSystem, UnsuitableMethod, IterationLimit, Breakdown])
+            .problems(&[Indefinite, Diverged, Stagnated, Singular, PrecisionLimit])
+            .problems(&[UnsuitedPreconditioner, MemoryBudget, Corrupted])
+    },
+};
+
+/// A client that disconnects cancels the work.
+async fn entries(
     request: HttpRequest,
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    access.node.require(Right::Read)?;
+    access.authorize()?;
     let access = access.at_least(at_least_of(&request)?);
     let asked = access.intake.receive_entries(&request, payload).await?;
     access.confirm().await?;

@@ -1,9 +1,13 @@
 //! `GET /examples/{file}`: real systems to begin with, as Matrix Market files. The start page opens them; any client may.
 
 use actix_web::HttpResponse;
+use actix_web::http::Method;
 use actix_web::web::Path;
 
+use crate::http::access::AccessRule;
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// Each matrix, and its right-hand side.
@@ -14,8 +18,21 @@ const FILES: [(&str, &str); 4] = [
     ("case9241pegase_b.mtx", include_str!("../../../scenarios/systems/case9241pegase_b.mtx")),
 ];
 
-/// One of the files.
-pub async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
+pub const GET_EXAMPLE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/examples/{file}",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(example),
+    operation: |operation| {
+        operation
+            .named("getExample", Tag::Server, "An example system")
+            .description(&format!("One of {}.", names().join(", ")))
+            .text(200, "text/plain", "A Matrix Market file")
+            .problems(&[ProblemKind::NotFound])
+    },
+};
+
+async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
     let found = FILES.into_iter().find(|(name, _)| *name == file.as_str());
     let (_, text) = found.ok_or_else(|| {
         Problem::new(ProblemKind::NotFound, "there is no example of this name")
@@ -28,6 +45,6 @@ pub async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
 }
 
 /// What the files are called.
-pub fn names() -> [&'static str; FILES.len()] {
+fn names() -> [&'static str; FILES.len()] {
     FILES.map(|(name, _)| name)
 }

@@ -1,4 +1,5 @@
-//! The handlers of the HTTP endpoints, and the frame stream that several of them return.
+//! The HTTP endpoints, each with its route, permission, OpenAPI operation and handler, and the frame stream that
+//! several of them return. `router.rs` lists them.
 
 pub(super) mod agents;
 pub(super) mod certificate;
@@ -6,6 +7,8 @@ pub(super) mod coding;
 pub(super) mod costs;
 pub(super) mod entries;
 pub(super) mod examples;
+pub(super) mod health;
+pub(super) mod listen;
 pub(super) mod pages;
 pub(super) mod picture;
 pub(super) mod sessions;

@@ -3,11 +3,14 @@
 use std::sync::LazyLock;
 
 use actix_web::HttpResponse;
+use actix_web::http::Method;
 use actix_web::http::header::{CONTENT_SECURITY_POLICY, ContentType};
 use actix_web::web::Path;
 
+use crate::http::access::AccessRule;
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
-use crate::http::openapi::guide;
+use crate::http::openapi::{Tag, guide};
 use crate::http::transport::text_body::in_pieces;
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -54,13 +57,50 @@ const ONLY_ITSELF: &str = "default-src 'none'; script-src 'unsafe-inline'; style
      'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
      frame-ancestors 'none'";
 
-/// `GET /`
-pub async fn start() -> HttpResponse {
+pub const GET_START_PAGE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(start),
+    operation: |operation| {
+        operation
+            .named("getStartPage", Tag::Server, "The start page")
+            .description("Draws live systems and lets you change them by hand.")
+            .text(200, "text/html", "A page")
+    },
+};
+
+pub const HEAD_START_PAGE: Endpoint = Endpoint {
+    method: Method::HEAD,
+    path: "/",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(start),
+    operation: |operation| {
+        operation
+            .named("headStartPage", Tag::Server, "The start page")
+            .description("Only its headers.")
+            .response(200, "The page exists")
+    },
+};
+
+async fn start() -> HttpResponse {
     page(&START)
 }
 
-/// `GET /api/v1/docs`: the guide, and what the description of the interface says, for people.
-pub async fn docs() -> HttpResponse {
+pub const GET_DOCS: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/docs",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(docs),
+    operation: |operation| {
+        operation
+            .named("getDocs", Tag::Server, "This description for people")
+            .description("With forms to try it out.")
+            .text(200, "text/html", "A page")
+    },
+};
+
+async fn docs() -> HttpResponse {
     static WITH_GUIDE: LazyLock<String> =
         LazyLock::new(|| DOCS.replace("<!-- the guide -->", &guide::in_html()));
     page(&WITH_GUIDE)
@@ -73,8 +113,21 @@ fn page(text: &'static str) -> HttpResponse {
         .body(in_pieces(text))
 }
 
-/// `GET /problems/{code}`
-pub async fn problem(code: Path<String>) -> Result<HttpResponse, HttpProblem> {
+pub const GET_PROBLEM: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/problems/{code}",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(problem),
+    operation: |operation| {
+        operation
+            .named("getProblem", Tag::Server, "What a problem means")
+            .description("And what to do about it. The `type` of each problem links here.")
+            .text(200, "text/plain", "An explanation")
+            .problems(&[ProblemKind::NotFound])
+    },
+};
+
+async fn problem(code: Path<String>) -> Result<HttpResponse, HttpProblem> {
     let kind = ProblemKind::ALL.into_iter().find(|kind| kind.code() == code.as_str());
     let kind = kind.ok_or_else(|| {
         let known: Vec<&str> = ProblemKind::ALL.into_iter().map(ProblemKind::code).collect();

@@ -1,18 +1,41 @@
 //! `GET /api/v1/sessions/{id}/picture`: how `x` of a session may be drawn.
 
+use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
 use crate::http::request::address::{at_least_of, session_of};
 use crate::http::request::negotiation::negotiate;
+use crate::policy::access::Right;
 use crate::protocol::picture::PictureDocument;
-use crate::protocol::problem::Problem;
+use crate::protocol::problem::{Problem, ProblemKind};
 use crate::session::question::SessionPicture;
 
-/// Places for the unknowns, and what joins them; `x` itself is read from `…/solution`.
-pub async fn picture(
+pub const GET_PICTURE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions/{id}/picture",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(picture),
+    operation: |operation| {
+        use ProblemKind::*;
+        operation
+            .named("getPicture", Tag::Sessions, "How to draw `x`")
+            .description(
+                "Positions of the unknowns and the edges between them: as a grid, as a graph, or \
+                 none if `x` is best plotted against its index.",
+            )
+            .reads_your_writes()
+            .json::<PictureDocument>(200, "Positions and edges")
+            .problems(&[UnknownSession, NotAcceptable, SessionEnded, SolutionNotReady, Busy])
+            .problems(&[TooManySessions, ServerMemory])
+    },
+};
+
+async fn picture(
     request: HttpRequest,
     path: Path<String>,
     access: Access,
@@ -20,6 +43,7 @@ pub async fn picture(
     negotiate(&request, &["application/json"])?;
     let session = session_of(&path)?;
     let access = access.at_least(at_least_of(&request)?);
+    access.authorize()?;
     let drawn = access.node.picture(session).await.map_err(Problem::from)?;
     let SessionPicture { system_version, unknowns, picture } = drawn;
     let document = PictureDocument::of(session, system_version, unknowns, picture);

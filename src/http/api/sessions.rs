@@ -1,40 +1,54 @@
-//! Sessions as resources: open one without listening, listen to one, ask what it does, end it.
+//! Sessions as resources: create one, read its status, share it, delete it, and list all of them.
 
 use std::time::Duration;
 
+use actix_web::http::Method;
 use actix_web::http::header::LOCATION;
-use actix_web::web::{Data, Path, Payload};
+use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use serde_json::json;
 
-use crate::http::access::{Access, Door};
-use crate::http::api::solve_stream::open;
-use crate::http::api::stream_body::{Listening, stream_response};
+use crate::http::access::{Access, AccessRule};
+use crate::http::api::solve_stream::{describe_system, open};
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
 use crate::http::request::address::{at_least_of, query_pairs, read_wait, server_of, session_of};
-use crate::http::request::negotiation::{negotiate, stream_format};
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
+use crate::http::request::negotiation::negotiate;
+use crate::ids::SystemVersion;
 use crate::node::{Listing, NodeError};
 use crate::policy::access::Right;
-use crate::protocol::frame::EndReason;
 use crate::protocol::json::{Fault, Faults};
-use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::sse;
-use crate::protocol::status::{Health, NodeOverview, ResidualCourse, SessionLink, SessionState};
-use crate::protocol::stream_format::StreamFormat;
+use crate::protocol::status::{NodeOverview, ResidualCourse, SessionLink, SessionStatus};
 use crate::protocol::timestamp::Timestamp;
-use crate::stream::frame_channel::ClientSocket;
 
 /// How long a link is good for, in seconds, where nobody says, and at most.
-pub const LINK_VALID_S: u64 = 3_600;
-pub const LINK_VALID_S_MAX: u64 = 30 * 86_400;
+const LINK_VALID_S: u64 = 3_600;
+const LINK_VALID_S_MAX: u64 = 30 * 86_400;
 
 /// Most sessions that one answer lists.
 const LISTED_MAX: usize = 1_000;
 
-/// `POST /api/v1/sessions`: opens a session that runs to its end, whoever listens. With `?wait_ms=` the
-/// answer comes when the system is solved. As plain text it is the address of the session alone, for shells.
-pub async fn create(
+pub const CREATE_SESSION: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/sessions",
+    access: AccessRule::needs(Right::Solve),
+    handler: |route| route.to(create),
+    operation: |operation| {
+        describe_system(operation.wait_ms("Wait up to this many milliseconds for the solution."))
+            .named("createSession", Tag::Solving, "Solve a system in the background")
+            .description(
+                "The session runs to its end with or without subscribers; `Location` has its URL. \
+                 With the option `live`, it stays open and accepts cost updates.",
+            )
+            .json::<SessionStatus>(201, "The new session; as text only its URL, for shell scripts")
+            .content_of::<String>(201, "text/plain")
+            .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
+    },
+};
+
+async fn create(
     request: HttpRequest,
     payload: Payload,
     access: Access,
@@ -47,7 +61,7 @@ pub async fn create(
     if !faults.is_empty() {
         return Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults).into());
     }
-    access.node.require(Right::Solve)?;
+    access.authorize()?;
     let prepared = access.intake.receive(&request, payload, &pairs).await?;
     access.confirm().await?;
     let session = open(&access, prepared, None).await?.session;
@@ -70,107 +84,122 @@ pub async fn create(
     Ok(created.json(status))
 }
 
-/// `GET /api/v1/sessions/{id}/stream`: listens from now on, after the facts so far. With a
-/// `Last-Event-ID`, or `?from_sequence=`, after what was missed since; 204 when nothing was and nothing will
-/// ever be, which makes a browser's `EventSource` stop.
-pub async fn listen(
-    request: HttpRequest,
-    path: Path<String>,
-    access: Access,
-) -> Result<HttpResponse, HttpProblem> {
-    let (format, session) = (stream_format(&request)?, session_of(&path)?);
-    let is_browser_back = format == StreamFormat::Sse && last_event(&request, session).is_some();
-    match follow(request, session, format, access).await {
-        Err(problem)
-            if is_browser_back
-                && problem.0.retry_after.is_some()
-                && matches!(
-                    problem.0.kind,
-                    ProblemKind::Draining
-                        | ProblemKind::OwnerUnreachable
-                        | ProblemKind::LeaseExpired
-                        | ProblemKind::ServerMemory
-                        | ProblemKind::TooManySessions
-                ) =>
-        {
-            Ok(empty_event_stream())
-        }
-        answered => answered,
-    }
-}
+pub const GET_SESSION: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions/{id}",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(status),
+    operation: |operation| {
+        operation
+            .named("getSession", Tag::Sessions, "What a session does")
+            .description("Its state, method and last residual.")
+            .reads_your_writes()
+            .json::<SessionStatus>(200, "The session")
+            .problems(&[ProblemKind::UnknownSession, ProblemKind::NotAcceptable])
+    },
+};
 
-/// A browser comes again after an empty stream, and never after any other answer than 200.
-fn empty_event_stream() -> HttpResponse {
-    HttpResponse::Ok()
-        .content_type("text/event-stream")
-        .insert_header(("cache-control", "no-store"))
-        .body(sse::STREAM_START)
-}
+pub const GET_STATUS: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/status/{id}",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(status),
+    operation: |operation| {
+        (GET_SESSION.operation)(operation)
+            .named("getStatus", Tag::Sessions, "Status of a session")
+            .description("The same as `GET /api/v1/sessions/{id}`.")
+    },
+};
 
-async fn follow(
-    request: HttpRequest,
-    session: SessionId,
-    format: StreamFormat,
-    access: Access,
-) -> Result<HttpResponse, HttpProblem> {
-    let options = listening_options(&request)?;
-    let access = access.at_least(at_least_of(&request)?);
-    // A browser that comes again asks at the address that it was given first.
-    let from = last_event(&request, session).map(FrameSequence::next).or(options.from);
-    if let Some(from) = from {
-        let status = access.node.status(session).await?;
-        if status.state == SessionState::Ended && from > status.sequence {
-            let is_draining = status.end_reason == Some(EndReason::Draining);
-            return Ok(match is_draining && format == StreamFormat::Sse {
-                true => empty_event_stream(),
-                false => {
-                    let mut nothing_more = HttpResponse::NoContent();
-                    nothing_more.insert_header(("cache-control", "no-store")).finish()
-                }
-            });
-        }
-    }
-    let (socket, place) = (ClientSocket::default(), access.enter()?);
-    let frames = access.node.subscribe(session, options.include_solution, from, &socket).await?;
-    let flush_interval = options.flush_interval;
-    let listening = Listening { session, frames, format, flush_interval, place };
-    Ok(stream_response(&request, listening, &access))
-}
-
-/// `GET /api/v1/status/{id}` and `GET /api/v1/sessions/{id}`.
-pub async fn status(
+async fn status(
     request: HttpRequest,
     path: Path<String>,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let access = access.at_least(at_least_of(&request)?);
-    let status = access.node.status(session_of(&path)?).await?;
+    let session = session_of(&path)?;
+    access.authorize()?;
+    let status = access.node.status(session).await?;
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
 }
 
-/// `GET /api/v1/sessions/{id}/residuals`: how the residual norm has gone, over the last 1,000 states that
-/// were announced.
-pub async fn residuals(
+pub const GET_RESIDUALS: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions/{id}/residuals",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(residuals),
+    operation: |operation| {
+        use ProblemKind::*;
+        operation
+            .named("getResiduals", Tag::Sessions, "The residual history")
+            .description("The residual norms of the last 1,000 states, and their trend.")
+            .reads_your_writes()
+            .json::<ResidualCourse>(200, "The history")
+            .problems(&[UnknownSession, NotAcceptable, TooManySessions, ServerMemory])
+    },
+};
+
+async fn residuals(
     request: HttpRequest,
     path: Path<String>,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let access = access.at_least(at_least_of(&request)?);
-    let history = access.node.residuals(session_of(&path)?).await?;
+    let session = session_of(&path)?;
+    access.authorize()?;
+    let history = access.node.residuals(session).await?;
     let body = ResidualCourse::from(&history);
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(body))
 }
 
-/// `DELETE /api/v1/sessions/{id}`: ends it and forgets it; those who listen get their end frame.
-pub async fn delete(path: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
-    access.node.delete(session_of(&path)?).await?;
+pub const DELETE_SESSION: Endpoint = Endpoint {
+    method: Method::DELETE,
+    path: "/api/v1/sessions/{id}",
+    access: AccessRule::needs(Right::Solve),
+    handler: |route| route.to(delete),
+    operation: |operation| {
+        operation
+            .named("deleteSession", Tag::Sessions, "End a session")
+            .description("The session is deleted. Its subscribers get an `end` frame.")
+            .response(204, "The session no longer exists")
+            .problems(&[ProblemKind::UnknownSession, ProblemKind::ForeignOrigin])
+    },
+};
+
+async fn delete(path: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
+    let session = session_of(&path)?;
+    access.authorize()?;
+    access.node.delete(session).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 
-/// `POST /api/v1/sessions/{id}/link`: a link with which anybody may read the session.
-pub async fn link(
+pub const CREATE_LINK: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/sessions/{id}/link",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(link),
+    operation: |operation| {
+        use ProblemKind::*;
+        operation
+            .named("createLink", Tag::Sessions, "Share a session")
+            .description(
+                "A link that grants read access to this session for a limited time: as a page, or as \
+                 `?link=` in the session's URLs, where a browser sends no key. It expires with the key \
+                 or token that created it.",
+            )
+            .query(
+                "valid_s",
+                &format!("Its lifetime in seconds; {LINK_VALID_S} by default."),
+                json!({ "type": "integer", "minimum": 1, "maximum": LINK_VALID_S_MAX }),
+            )
+            .json::<SessionLink>(201, "The link")
+            .problems(&[UnknownSession, NotAcceptable, InvalidQuery, ForeignOrigin])
+    },
+};
+
+async fn link(
     request: HttpRequest,
     path: Path<String>,
     access: Access,
@@ -193,8 +222,9 @@ pub async fn link(
     if !faults.is_empty() {
         return Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults).into());
     }
-    let status = access.node.status(session_of(&path)?).await?;
-    let session = status.session_id;
+    let session = session_of(&path)?;
+    access.authorize()?;
+    let status = access.node.status(session).await?;
     let link = access.link(session, &status.tenant, Duration::from_secs(valid_s));
     let expires_at = link.as_ref().map(|(_, expires_s)| Timestamp {
         unix_microseconds: i64::try_from(*expires_s).unwrap_or(0) * 1_000_000,
@@ -207,41 +237,23 @@ pub async fn link(
     Ok(HttpResponse::Created().insert_header(("cache-control", "no-store")).json(created))
 }
 
-/// `GET /livez`: anybody may know that the server runs, and nothing else.
-pub async fn livez() -> HttpResponse {
-    yes_or_no(true)
-}
+pub const GET_OVERVIEW: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/status",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(node_status),
+    operation: |operation| {
+        operation
+            .named("getOverview", Tag::Sessions, "All sessions")
+            .description("The server and its sessions, oldest first, 1,000 at most.")
+            .json::<NodeOverview>(200, "The server and its sessions")
+            .problems(&[ProblemKind::NotAcceptable])
+    },
+};
 
-/// `GET /readyz`: 503 while the server is shutting down or its lease is expired.
-pub async fn readyz(door: Data<Door>) -> HttpResponse {
-    yes_or_no(door.is_ready().await)
-}
-
-fn yes_or_no(is_so: bool) -> HttpResponse {
-    let (mut response, text) = match is_so {
-        true => (HttpResponse::Ok(), "yes\n"),
-        false => (HttpResponse::ServiceUnavailable(), "no\n"),
-    };
-    response.content_type("text/plain").insert_header(("cache-control", "no-store")).body(text)
-}
-
-/// `GET /api/v1/health`: 200 while the node takes sessions, also where it cannot keep them (`degraded`), 503
-/// when it is shutting down.
-pub async fn health(access: Access) -> Result<HttpResponse, HttpProblem> {
-    let status = access.node.health().await?;
-    let mut response = match status.draining {
-        false => HttpResponse::Ok(),
-        true => HttpResponse::ServiceUnavailable(),
-    };
-    Ok(response.insert_header(("cache-control", "no-store")).json(Health::from(status)))
-}
-
-/// `GET /api/v1/status`: the node, and the sessions of all nodes.
-pub async fn node_status(
-    request: HttpRequest,
-    access: Access,
-) -> Result<HttpResponse, HttpProblem> {
+async fn node_status(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
+    access.authorize()?;
     let node = match access.node.health().await {
         Err(NodeError::Forbidden(_)) => None,
         status => Some(status?),
@@ -253,47 +265,4 @@ pub async fn node_status(
         sessions,
         silent_nodes,
     }))
-}
-
-struct ListeningOptions {
-    from: Option<FrameSequence>,
-    include_solution: bool,
-    flush_interval: Option<Duration>,
-}
-
-/// What a listener may choose for itself; the rest was chosen when the session was opened.
-fn listening_options(request: &HttpRequest) -> Result<ListeningOptions, HttpProblem> {
-    let mut pairs = query_pairs(request);
-    let mut faults = Faults::default();
-    let mut from = None;
-    pairs.retain(|(name, _)| name != "at_least");
-    for (name, value) in pairs.extract_if(.., |(name, _)| name == "from_sequence") {
-        from = value.parse().ok().map(FrameSequence);
-        if from.is_none() {
-            faults.push(Fault::of_parameter(&name, "the number of a frame", &value));
-        }
-    }
-    for (name, _) in &pairs {
-        if !["include_solution", "flush_interval_ms"].contains(&name.as_str()) {
-            faults.push(Fault::of_unknown_parameter(
-                name,
-                "`from_sequence`, `at_least`, `include_solution` or `flush_interval_ms`",
-            ));
-        }
-    }
-    if !faults.is_empty() {
-        return Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults).into());
-    }
-    let stream =
-        RequestOptions::of_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?.stream;
-    Ok(ListeningOptions {
-        from,
-        include_solution: stream.include_solution,
-        flush_interval: stream.flush_interval,
-    })
-}
-
-/// The last frame of this session that a client says it has had.
-fn last_event(request: &HttpRequest, session: SessionId) -> Option<FrameSequence> {
-    sse::sequence_of(request.headers().get("last-event-id")?.to_str().ok()?, session)
 }

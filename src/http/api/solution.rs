@@ -6,29 +6,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::body::SizedStream;
+use actix_web::http::Method;
 use actix_web::web::{Bytes, Path};
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use futures_util::stream;
+use serde::Serialize;
+use serde_json::json;
 use weir_solver::Accuracy;
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
-use crate::http::request::address::{
-    WAIT_DEFAULT, query_pairs, read_at_least, read_wait, session_of,
-};
+use crate::http::openapi::Tag;
+use crate::http::request::address::{WAIT_DEFAULT, read_at_least, read_wait};
+use crate::http::request::address::{query_pairs, session_of};
 use crate::http::request::negotiation::negotiate;
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
+use crate::policy::access::Right;
 use crate::policy::durability::life_of;
-use crate::protocol::json::{Fault, Faults, JsonObject, write_f64, write_u64};
-use crate::protocol::ndjson::write_accuracy;
+use crate::protocol::json::{Fault, Faults, JsonObject, to_vec, write_f64};
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::solution::{Residual, SolutionDocument};
 use crate::session::messages::Reading;
 
 /// Entries rendered at a time: 64 KiB in binary, about 150 KiB in JSON.
 const ENTRIES_AT_A_TIME: usize = 8_192;
 /// Most indices that one request may name.
-pub const INDICES_MAX: usize = 10_000;
+const INDICES_MAX: usize = 10_000;
 
 /// What is asked for.
 #[derive(Debug, Default)]
@@ -42,8 +47,47 @@ struct Asked {
     settled: bool,
 }
 
-/// Answers with `x` and says whether it is solved.
-pub async fn solution(
+pub const GET_SOLUTION: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions/{id}/solution",
+    access: AccessRule::needs(Right::Read).without_rate_limit(),
+    handler: |route| route.to(solution),
+    operation: |operation| {
+        use ProblemKind::*;
+        let wait = format!("How long to wait at most; {} by default.", WAIT_DEFAULT.as_millis());
+        let index = json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX });
+        let indices = json!({
+            "in": "query", "name": "indices", "style": "form", "explode": false,
+            "description": format!("Only these entries, from 0, separated by commas; at most {INDICES_MAX}."),
+            "schema": { "type": "array", "items": index, "minItems": 1 },
+        });
+        let binary = json!({
+            "type": "string", "format": "binary",
+            "description": "Little-endian 64-bit floats; empty if there is no `x`. Headers carry the fields of the \
+                            JSON document: `weir-settled`, `weir-settled-version`, `weir-residual-norm` and so on.",
+        });
+        let version = json!({ "type": "integer", "minimum": 0 });
+        operation
+            .named("getSolution", Tag::Sessions, "The current solution")
+            .description(
+                "`x` with its measured residual, and whether it is `settled`. With `settled`, \
+                 `at_least` or `wait_ms`, the response comes when the system is solved, when it \
+                 cannot be solved before its next change, or at the timeout.",
+            )
+            .flag("settled", "Wait until the current version is solved.")
+            .at_least("Wait until this version or a later one is solved.")
+            .wait_ms(&wait)
+            .parameter(indices)
+            .json::<SolutionDocument>(200, "The solution")
+            .content(200, "application/octet-stream", binary)
+            .header(200, "weir-settled", "Whether `x` is solved.", json!({ "type": "boolean" }))
+            .header(200, "weir-system-version", "The version of the system.", version)
+            .problems(&[InvalidQuery, UnknownSession, UnknownIndex, SolutionNotReady])
+            .problems(&[NotAcceptable, TooManySessions, ServerMemory])
+    },
+};
+
+async fn solution(
     request: HttpRequest,
     path: Path<String>,
     access: Access,
@@ -51,6 +95,7 @@ pub async fn solution(
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
     let session = session_of(&path)?;
     let Asked { indices, wait, at_least, settled } = asked_of(&request)?;
+    access.authorize()?;
     let (node, chosen) = (access.node.at_least(at_least), indices.as_deref());
     let (reading, is_settled) = match (wait, at_least) {
         (None, _) => judged(node.read(session, None, chosen).await?, None),
@@ -66,7 +111,7 @@ pub async fn solution(
     if format == "application/octet-stream" {
         return Ok(binary(response, x));
     }
-    Ok(json_with(response, described(&reading, is_settled, indices), x))
+    Ok(json_with(response, &document(&reading, is_settled, indices), x))
 }
 
 /// Waits for a solution with all updates that were acknowledged so far, those of feeds too. Tells whether it is one.
@@ -165,49 +210,39 @@ fn binary(mut response: HttpResponseBuilder, x: Option<Arc<Vec<f64>>>) -> HttpRe
     response.content_type("application/octet-stream").body(SizedStream::new(size, chunks))
 }
 
-/// The document up to its `x`, not closed.
-fn described(reading: &Reading, is_settled: bool, indices: Option<Vec<u32>>) -> Vec<u8> {
+/// Returns the document without its `x`.
+fn document(reading: &Reading, settled: bool, indices: Option<Vec<u32>>) -> SolutionDocument<'_> {
     let Reading { status, state } = reading;
-    let mut head = Vec::with_capacity(512);
-    let mut object = JsonObject::open(&mut head);
-    object
-        .text("session_id", &status.session_id.to_string())
-        .flag("settled", is_settled)
-        .integer("system_version", status.system_version.0);
-    if let Some(version) = status.settled_version {
-        object.integer("settled_version", version.0);
+    SolutionDocument {
+        session_id: status.session_id,
+        settled,
+        system_version: status.system_version,
+        settled_version: status.settled_version,
+        end_reason: status.end_reason,
+        obstacle: status.obstacle.as_deref(),
+        iteration: status.iteration,
+        unknowns: status.unknowns,
+        residual: state.as_ref().map(|state| Residual {
+            residual_norm: state.residual_norm,
+            relative_residual: state.relative_residual,
+            converged: state.converged,
+        }),
+        accuracy: state.as_ref().and_then(|state| state.accuracy.clone()).map(Into::into),
+        indices,
+        x: None,
     }
-    if let Some(reason) = status.end_reason {
-        object.text("end_reason", reason.as_str());
-    }
-    if let Some(obstacle) = &status.obstacle {
-        object.text("obstacle", obstacle);
-    }
-    object.integer("iteration", status.iteration).integer("unknowns", status.unknowns as u64);
-    if let Some(state) = state {
-        object
-            .number("residual_norm", state.residual_norm)
-            .number("relative_residual", state.relative_residual)
-            .flag("converged", state.converged);
-        state.accuracy.iter().for_each(|accuracy| write_accuracy(&mut object, accuracy));
-    }
-    if let Some(indices) = indices {
-        object.array("indices", indices, |out, index| write_u64(out, u64::from(index)));
-    }
-    head
 }
 
-/// Answers with a document that has been begun, closed after the `x` that there may be.
+/// Responds with `document` and, as its last field, `x`, which is written in chunks.
 pub fn json_with(
     mut response: HttpResponseBuilder,
-    mut head: Vec<u8>,
+    document: &impl Serialize,
     x: Option<Arc<Vec<f64>>>,
 ) -> HttpResponse {
+    let mut head = to_vec(document);
     response.content_type("application/json");
-    let Some(x) = x else {
-        head.push(b'}');
-        return response.body(head);
-    };
+    let Some(x) = x else { return response.body(head) };
+    head.pop();
     JsonObject::resume(&mut head).member("x").push(b'[');
     let mut head = Some(head);
     let entries = x.len();

@@ -1,6 +1,8 @@
 //! `POST /api/v1/solve-stream` with `Accept: application/json`: what a solve has come to, in one document.
 //! It is made of the frames that a stream would have had.
 
+use std::sync::Arc;
+
 use actix_web::HttpResponse;
 use weir_solver::{Accuracy, MethodName, PreconditionerName, StatedBound};
 
@@ -8,10 +10,9 @@ use crate::http::api::solution::json_with;
 use crate::http::error::HttpProblem;
 use crate::ids::SessionId;
 use crate::protocol::frame::{End, EndReason, FrameBody, Solution};
-use crate::protocol::json::JsonObject;
-use crate::protocol::ndjson::write_accuracy;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::warning::{Warning, write_warning};
+use crate::protocol::solution::SolveDocument;
+use crate::protocol::warning::Warning;
 use crate::session::opening::PreparedSession;
 use crate::stream::frame_channel::FrameReceiver;
 
@@ -64,8 +65,8 @@ pub async fn answer(
         .insert_header(("cache-control", "no-store, no-transform"))
         .insert_header(("vary", "Accept"))
         .insert_header(("weir-session-id", session.to_string()));
-    let head = told.describe(session, &end);
-    Ok(json_with(response, head, told.solution.map(|solution| solution.x)))
+    let x = told.solution.as_ref().map(|solution| Arc::clone(&solution.x));
+    Ok(json_with(response, &told.document(session, &end), x))
 }
 
 impl Told {
@@ -81,43 +82,36 @@ impl Told {
             FrameBody::MethodChanged(change) => {
                 self.method = Some((change.to, change.preconditioner));
             }
-            FrameBody::Correction(made) => self.method = Some((made.method, made.preconditioner)),
+            FrameBody::Correction(made) => {
+                self.method = Some((made.effect.method, made.effect.preconditioner))
+            }
             FrameBody::Solution(solution) => self.solution = Some(solution.clone()),
-            FrameBody::Error(error) => self.way_out.clone_from(&error.way_out),
+            FrameBody::Error { problem: error } => self.way_out.clone_from(&error.way_out),
             FrameBody::End(end) => self.end = Some(end.clone()),
             _ => {}
         }
     }
 
-    /// The document up to its `x`, not closed.
-    fn describe(&self, session: SessionId, end: &End) -> Vec<u8> {
-        let Self { method, warnings, solution, way_out, end: _ } = self;
-        let End {
-            reason, detail, iterations, residual_norm, relative_residual, elapsed_ms, ..
-        } = end;
-        let mut head = Vec::with_capacity(512);
-        let mut object = JsonObject::open(&mut head);
-        object
-            .text("session_id", &session.to_string())
-            .flag("converged", *reason == EndReason::Converged)
-            .text("end_reason", reason.as_str())
-            .text("detail", detail);
-        if let Some(way_out) = way_out.as_deref().or_else(|| way_out_of_limit(*reason)) {
-            object.text("way_out", way_out);
+    /// Returns the document without its `x`.
+    fn document<'a>(&'a self, session_id: SessionId, end: &'a End) -> SolveDocument<'a> {
+        let (method, preconditioner) = self.method.unzip();
+        let accuracy = self.solution.as_ref().and_then(|solution| solution.accuracy.clone());
+        SolveDocument {
+            session_id,
+            converged: end.reason == EndReason::Converged,
+            end_reason: end.reason,
+            detail: &end.detail,
+            way_out: self.way_out.as_deref().or_else(|| way_out_of_limit(end.reason)),
+            method,
+            preconditioner,
+            iterations: end.iterations,
+            residual_norm: end.residual_norm,
+            relative_residual: end.relative_residual,
+            elapsed_ms: end.elapsed_ms,
+            accuracy: accuracy.unwrap_or_else(|| Accuracy::of_bound(StatedBound::NONE).into()),
+            warnings: &self.warnings,
+            x: None,
         }
-        if let Some((method, preconditioner)) = method {
-            object.text("method", method.as_str()).text("preconditioner", preconditioner.as_str());
-        }
-        object
-            .integer("iterations", *iterations)
-            .optional_number("residual_norm", *residual_norm)
-            .optional_number("relative_residual", *relative_residual)
-            .number("elapsed_ms", *elapsed_ms);
-        let accuracy = solution.as_ref().and_then(|solution| solution.accuracy.clone());
-        let unknown = || Accuracy::of_bound(StatedBound::NONE);
-        write_accuracy(&mut object, &accuracy.unwrap_or_else(unknown));
-        object.array("warnings", warnings, write_warning);
-        head
     }
 }
 

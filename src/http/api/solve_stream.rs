@@ -3,25 +3,67 @@
 
 use std::pin::pin;
 
+use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::future::{Either, select};
+use serde_json::json;
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
+use crate::http::api::listen::describe_frames;
 use crate::http::api::solve_document::{self, solve_once};
 use crate::http::api::stream_body::{Listening, stream_response};
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::{Operation, Tag};
 use crate::http::request::address::query_pairs;
 use crate::http::request::negotiation::negotiate;
 use crate::node::{NewSession, Opened};
 use crate::policy::access::Right;
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::{Options, SolveRequest, SystemUpload};
+use crate::protocol::solution::SolveDocument;
 use crate::protocol::stream_format::StreamFormat;
 use crate::session::opening::PreparedSession;
 use crate::stream::frame_channel::ClientSocket;
 
-/// Opens a session that lives as long as somebody listens, and streams it.
-pub async fn solve_stream(
+pub const SOLVE: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/solve-stream",
+    access: AccessRule::needs(Right::Solve),
+    handler: |route| route.to(solve_stream),
+    operation: |operation| {
+        describe_frames(describe_system(operation))
+            .named("solve", Tag::Solving, "Solve a system and stream the result")
+            .description(
+                "Streams the frames of the solve: the analysis, the convergence history, and `x`. The \
+                 session ends with its stream, unless `linger_ms` is set. With \
+                 `Accept: application/json`, the response is one document when the solve has ended, \
+                 whatever its outcome.",
+            )
+            .content_of::<SolveDocument>(200, "application/json")
+            .problems(&[ProblemKind::TooManyStreams])
+    },
+};
+
+/// Adds the body, the options and the problems of a request that opens a session.
+pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
+    use ProblemKind::*;
+    let file = json!({ "type": "string", "description": "A square matrix; `b` is all ones." });
+    let parts = json!({ "matrix": SystemUpload::EXAMPLE_MATRIX, "vector": "1\n2\n3\n" });
+    operation
+        .query_fields::<Options>(|_| true)
+        .body_of::<SolveRequest>("application/json")
+        .body_example("application/json", SolveRequest::example())
+        .body("text/x-matrix-market", file)
+        .body_example("text/x-matrix-market", SystemUpload::EXAMPLE_MATRIX)
+        .body_of::<SystemUpload>("multipart/form-data")
+        .body_example("multipart/form-data", parts)
+        .problems(&[InvalidQuery, InvalidSystem, UnsuitableMethod, TooManySessions])
+        .problems(&[ServerMemory, TooManyFeeds])
+}
+
+async fn solve_stream(
     request: HttpRequest,
     payload: Payload,
     access: Access,
@@ -32,7 +74,7 @@ pub async fn solve_stream(
         "text/event-stream" => Some(StreamFormat::Sse),
         _ => Some(StreamFormat::Ndjson),
     };
-    access.node.require(Right::Solve)?;
+    access.authorize()?;
     let place = access.enter()?;
     let prepared = access.intake.receive(&request, payload, &query_pairs(&request)).await?;
     access.confirm().await?;

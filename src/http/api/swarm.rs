@@ -1,16 +1,35 @@
 //! `GET /api/v1/swarm`: the servers that keep their sessions in the same store.
 
+use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse};
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
 use crate::node::{NodeError, Swarm};
+use crate::protocol::problem::ProblemKind;
 use crate::protocol::status::{SwarmNode, SwarmStatus};
 use crate::runtime::storage::Peer;
 
-/// What this server has seen last.
-pub async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
+pub const GET_SWARM: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/swarm",
+    access: AccessRule::AUTHENTICATED,
+    handler: |route| route.to(swarm),
+    operation: |operation| {
+        operation
+            .named("getSwarm", Tag::Sessions, "All servers")
+            .description(
+                "The servers that share this one's store, with their leases and session counts.",
+            )
+            .json::<SwarmStatus>(200, "The servers")
+            .problems(&[ProblemKind::NotAcceptable])
+    },
+};
+
+async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     // Session counts require the `metrics` permission.
     let sessions = match access.node.health().await {

@@ -1,35 +1,57 @@
 //! `POST /api/v1/verify`: rows of a live session's state are looked at afresh, drawn by the node, named by
 //! the client, or all of them. The validators may be asked for a certificate, too.
 
+use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
 use crate::http::api::certificate::certify;
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
 use crate::http::request::address::at_least_of;
 use crate::http::request::body::{BodyKind, kind_of};
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::received::items_of;
 use crate::policy::access::Right;
-use crate::protocol::json::{Fault, Faults};
+use crate::protocol::json::{Fault, Faults, to_vec};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::verification::{
-    LooksAt, VerificationResult, VerifyAnswer, VerifyRequest, to_json,
-};
+use crate::protocol::request;
+use crate::protocol::verification::{LooksAt, VerificationResult, VerifyAnswer, VerifyRequest};
 use crate::session::messages::{Challenge, QuestionUnavailable};
 
 /// An item of a body is a row at most, beside the text that it was read from.
 const BYTES_OF_ITEM: u64 = 8;
 
-/// Checks the present state of a session.
-pub async fn verify(
+pub const VERIFY: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/verify",
+    access: AccessRule::needs(Right::Read),
+    handler: |route| route.to(verify),
+    operation: |operation| {
+        use ProblemKind::*;
+        operation
+            .named("verify", Tag::Tools, "Check a state")
+            .description(
+                "Recomputes rows of a session's residual, `bᵢ − aᵢ·x`, from the stored data. With \
+                 `certificate`, the validators check the state too.",
+            )
+            .reads_your_writes()
+            .body_of::<request::VerifyRequest>("application/json")
+            .json::<VerifyAnswer>(200, "The result")
+            .problems(&[UnknownSession, NotLive, SessionEnded, TooManyChanges, TooManySessions])
+            .problems(&[ServerMemory, NotCertified, SolutionNotReady])
+    },
+};
+
+async fn verify(
     request: HttpRequest,
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    access.node.require(Right::Read)?;
+    access.authorize()?;
     let access = access.at_least(at_least_of(&request)?);
     let (_, encoding) = kind_of(&request, &[BodyKind::Json])?;
     let decode = VerifyRequest::from_json;
@@ -68,9 +90,11 @@ pub async fn check(access: &Access, asked: VerifyRequest) -> Result<Vec<u8>, Pro
         (Err(unavailable), _) => return Err(unavailable.into()),
     };
     let result = VerificationResult::from(verification);
-    Ok(to_json(&VerifyAnswer {
-        session,
+    Ok(to_vec(&VerifyAnswer {
+        r#type: VerifyAnswer::TYPE,
+        session_id: session,
         timestamp: access.clock.wall(),
+        system_version: result.checked_version,
         result,
         certification,
         warnings,

@@ -1,221 +1,260 @@
-//! One way to use an address, as OpenAPI describes it.
+//! A builder for the OpenAPI operation of one endpoint.
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
-use crate::policy::access::Right;
-use crate::protocol::problem::ProblemKind;
-use crate::protocol::schema::reference;
+use actix_web::http::Method;
+use schemars::JsonSchema;
+use serde_json::{Value, json};
 
-/// Problems that any request may have: some are the client's, the others are the server's.
-const ALWAYS: [ProblemKind; 8] = [
-    ProblemKind::HttpsRequired,
-    ProblemKind::UnknownHost,
-    ProblemKind::Internal,
-    ProblemKind::Draining,
-    ProblemKind::StoreUnavailable,
-    ProblemKind::SessionElsewhere,
-    ProblemKind::OwnerUnreachable,
-    ProblemKind::LeaseExpired,
-];
+use crate::http::access::AccessRule;
+use crate::http::request::address::WAIT_MAX;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::schema::Components;
 
-/// An operation that is being described.
-pub struct Operation {
-    pub path: &'static str,
-    pub method: &'static str,
-    members: Map<String, Value>,
-    problems: Vec<ProblemKind>,
+/// A group of operations.
+#[derive(Debug, Clone, Copy)]
+pub enum Tag {
+    Solving,
+    Sessions,
+    Costs,
+    Tools,
+    Server,
 }
 
-/// What a body, or an answer, may be: its media type, schema and example.
-pub type Content = (&'static str, Value, Option<Value>);
+impl Tag {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Solving, Self::Sessions, Self::Costs, Self::Tools, Self::Server];
 
-impl Operation {
-    /// `name` is what generated clients call it.
-    pub fn new(method: &'static str, path: &'static str, name: &str, tag: &str) -> Self {
-        let members = json!({ "operationId": name, "tags": [tag], "responses": {} });
-        let members = members.as_object().cloned().unwrap_or_default();
-        let parameter = path.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
-        let operation = Self { path, method, members, problems: ALWAYS.to_vec() };
-        match parameter {
-            Some(("id", _)) => {
-                let schema = json!({ "type": "string", "format": "uuid" });
-                operation.parameter("path", "id", "The id of a session.", schema)
-            }
-            Some((name, _)) => {
-                operation.parameter("path", name, "Its name.", json!({ "type": "string" }))
-            }
-            None => operation,
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Solving => "Solving",
+            Self::Sessions => "Sessions",
+            Self::Costs => "Changes of costs",
+            Self::Tools => "Entries and checks",
+            Self::Server => "Server",
         }
     }
 
-    /// What it does, in a few words and in full.
-    pub fn says(mut self, summary: &str, description: &str) -> Self {
-        self.members.insert("summary".into(), summary.into());
-        self.members.insert("description".into(), description.into());
+    pub(super) fn description(self) -> &'static str {
+        match self {
+            Self::Solving => "Send a system, then stream its solution or fetch it.",
+            Self::Sessions => {
+                "Each system that is being solved is a session: its status and results."
+            }
+            Self::Costs => {
+                "Change `b` and `A` of a live session, which [stays solved](/api/v1/docs#keep-a-system-solved)."
+            }
+            Self::Tools => {
+                "[Single entries](/api/v1/docs#single-entries) of a solution, and \
+                 [checks](/api/v1/docs#checks-and-corrections) of a state."
+            }
+            Self::Server => "The server itself.",
+        }
+    }
+}
+
+/// An operation that is being described.
+pub struct Operation<'c> {
+    json: Value,
+    problems: Vec<ProblemKind>,
+    /// Receives the schemas that the operation refers to.
+    pub components: &'c mut Components,
+}
+
+impl<'c> Operation<'c> {
+    /// Starts with what follows from the route and its access rule.
+    pub fn new(
+        method: &Method,
+        path: &str,
+        access: AccessRule,
+        components: &'c mut Components,
+    ) -> Self {
+        use ProblemKind::*;
+        let mut operation = Self { json: json!({}), problems: vec![], components }
+            .problems(&[HttpsRequired, UnknownHost, Internal, Draining, StoreUnavailable])
+            .problems(&[SessionElsewhere, OwnerUnreachable, LeaseExpired]);
+        if access.is_authenticated {
+            let key = json!({ "key": access.right.as_slice() });
+            // A link replaces the key for reading its session.
+            let takes_link = method == Method::GET && path.contains("{id}");
+            let security = if takes_link { json!([key, { "link": [] }]) } else { json!([key]) };
+            operation = operation
+                .extension("security", security)
+                .problems(&[NoCredentials, InvalidCredentials, InsufficientRights])
+                .problems(&[QuotaExceeded, IssuerUnavailable]);
+        }
+        let (name, description, schema) = match path.split(['{', '}']).nth(1) {
+            Some("id") => ("id", "The session ID.", json!({ "type": "string", "format": "uuid" })),
+            Some(name) => (name, "Its name.", json!({ "type": "string" })),
+            None => return operation,
+        };
+        operation.parameter(json!({
+            "in": "path", "name": name, "description": description, "schema": schema, "required": true,
+        }))
+    }
+
+    /// Sets the name that generated clients use, the group and the title.
+    pub fn named(self, id: &str, tag: Tag, summary: &str) -> Self {
+        self.extension("operationId", id.into())
+            .extension("tags", json!([tag.name()]))
+            .extension("summary", summary.into())
+    }
+
+    pub fn description(self, description: &str) -> Self {
+        self.extension("description", description.into())
+    }
+
+    /// Sets any field of the operation, such as an `x-` extension.
+    pub fn extension(mut self, name: &str, value: Value) -> Self {
+        self.json[name] = value;
         self
     }
 
-    /// Adds a parameter of the `place`: `path`, `query` or `header`.
-    pub fn parameter(mut self, place: &str, name: &str, description: &str, schema: Value) -> Self {
-        let mut parameter = json!({ "in": place, "name": name, "schema": schema });
-        if !description.is_empty() {
-            parameter["description"] = description.into();
+    /// Adds an OpenAPI parameter object.
+    pub fn parameter(mut self, parameter: Value) -> Self {
+        match &mut self.json["parameters"] {
+            Value::Array(parameters) => parameters.push(parameter),
+            none => *none = json!([parameter]),
         }
-        if place == "path" {
-            parameter["required"] = true.into();
-        }
-        let parameters = self.members.entry("parameters").or_insert_with(|| json!([]));
-        parameters.as_array_mut().expect("made above").push(parameter);
         self
+    }
+
+    pub fn query(self, name: &str, description: &str, schema: Value) -> Self {
+        self.parameter(
+            json!({ "in": "query", "name": name, "description": description, "schema": schema }),
+        )
+    }
+
+    /// Adds a query parameter that is true or false.
+    pub fn flag(self, name: &str, description: &str) -> Self {
+        self.query(
+            name,
+            description,
+            json!({ "type": "string", "enum": ["1", "true", "0", "false"] }),
+        )
+    }
+
+    /// Adds the fields of `T` that `include` selects as query parameters.
+    pub fn query_fields<T: JsonSchema>(self, include: fn(&str) -> bool) -> Self {
+        let fields =
+            self.components.parameters::<T>().into_iter().filter(|(name, _)| include(name));
+        fields.fold(self, |operation, (name, schema)| {
+            operation.parameter(json!({ "in": "query", "name": name, "schema": schema }))
+        })
+    }
+
+    /// Adds the parameter `wait_ms`.
+    pub fn wait_ms(self, description: &str) -> Self {
+        let schema =
+            json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MAX.as_millis() as u64 });
+        self.query("wait_ms", description, schema)
     }
 
     /// Adds the parameter `at_least` and its errors. `effect` is the first sentence of its description.
     pub fn at_least(self, effect: &str) -> Self {
+        use ProblemKind::*;
         let description = format!(
             "{effect} If the update of this version was lost in a restart or failover, the request fails with \
              `update-lost`."
         );
         let version = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
-        self.parameter("query", "at_least", &description, version).problems(&[
-            ProblemKind::InvalidQuery,
-            ProblemKind::UpdateLost,
-            ProblemKind::VersionNotReached,
+        self.query("at_least", &description, version).problems(&[
+            InvalidQuery,
+            UpdateLost,
+            VersionNotReached,
         ])
     }
 
-    /// The same for a read that does not wait.
+    /// Adds `at_least` for a read that does not wait.
     pub fn reads_your_writes(self) -> Self {
         self.at_least("Read the session only if it contains this version.")
     }
 
-    /// The last parameter is a list with commas between its items.
-    pub fn listed(mut self) -> Self {
-        let parameter = self.members["parameters"].as_array_mut().and_then(|all| all.last_mut());
-        let parameter = parameter.expect("a parameter was added before");
-        parameter["style"] = "form".into();
-        parameter["explode"] = false.into();
+    /// Adds a form of the request body, and the problems of every body.
+    pub fn body(mut self, media_type: &str, schema: Value) -> Self {
+        use ProblemKind::*;
+        self.json["requestBody"]["required"] = true.into();
+        self.json["requestBody"]["content"][media_type]["schema"] = schema;
+        self.problems(&[MalformedBody, InvalidRequest, UnsupportedMediaType, NotAcceptable])
+            .problems(&[BodyTooLarge, BodyTimeout, Busy, ForeignOrigin])
+    }
+
+    /// Adds a form of the request body whose schema is derived from `T`.
+    pub fn body_of<T: JsonSchema>(self, media_type: &str) -> Self {
+        let schema = self.components.request::<T>();
+        self.body(media_type, schema)
+    }
+
+    pub fn body_example(mut self, media_type: &str, example: impl Into<Value>) -> Self {
+        self.json["requestBody"]["content"][media_type]["example"] = example.into();
         self
     }
 
-    /// The body that it takes, in any of these forms.
-    pub fn takes(mut self, forms: impl IntoIterator<Item = Content>) -> Self {
-        let body = json!({ "required": true, "content": content(forms) });
-        self.members.insert("requestBody".into(), body);
+    /// Adds a response, so far without content.
+    pub fn response(mut self, status: u16, description: &str) -> Self {
+        self.response_mut(status)["description"] = description.into();
         self
     }
 
-    /// An answer, in any of these forms.
-    pub fn answers(
-        mut self,
-        status: u16,
-        description: &str,
-        forms: impl IntoIterator<Item = Content>,
-    ) -> Self {
-        let mut response = json!({ "description": description });
-        let content = content(forms);
-        if !content.is_empty() {
-            response["content"] = content.into();
-        }
-        self.members["responses"][status.to_string()] = response;
+    /// Adds a response that is a `T` as JSON.
+    pub fn json<T: JsonSchema>(self, status: u16, description: &str) -> Self {
+        self.response(status, description).content_of::<T>(status, "application/json")
+    }
+
+    /// Adds a response that is text.
+    pub fn text(self, status: u16, media_type: &str, description: &str) -> Self {
+        self.response(status, description).content_of::<String>(status, media_type)
+    }
+
+    /// Adds a form of a response.
+    pub fn content(mut self, status: u16, media_type: &str, schema: Value) -> Self {
+        self.response_mut(status)["content"][media_type]["schema"] = schema;
         self
     }
 
-    /// One more form of an answer that was described before.
-    pub fn or_answers(mut self, status: u16, form: Content) -> Self {
-        let place = &mut self.members["responses"][status.to_string()]["content"];
-        let all = place.as_object_mut().expect("an answer with content was described before");
-        all.extend(content([form]));
-        self
+    /// Adds a form of a response whose schema is derived from `T`.
+    pub fn content_of<T: JsonSchema>(self, status: u16, media_type: &str) -> Self {
+        let schema = self.components.response::<T>();
+        self.content(status, media_type, schema)
     }
 
-    /// A header of the answer with this status.
+    /// Adds a header that a response always has.
     pub fn header(mut self, status: u16, name: &str, description: &str, schema: Value) -> Self {
         let header = json!({ "description": description, "schema": schema, "required": true });
-        self.members["responses"][status.to_string()]["headers"][name] = header;
+        self.response_mut(status)["headers"][name] = header;
         self
     }
 
-    /// The problems that it may answer with, beside those that any request may have.
+    /// Adds problems that the endpoint may respond with.
     pub fn problems(mut self, kinds: &[ProblemKind]) -> Self {
         self.problems.extend(kinds);
         self
     }
 
-    /// The right that the caller must have, where the server does not let everybody do everything.
-    pub fn needs(self, right: Right) -> Self {
-        self.needs_one_of(&[right.as_str()])
-    }
-
-    /// The same for whatever needs several, or none in particular. A link stands for a key where sessions are read.
-    pub fn needs_one_of(mut self, rights: &[&str]) -> Self {
-        let mut ways = vec![json!({ "key": rights })];
-        if self.method == "get" && self.path.contains("{id}") {
-            ways.push(json!({ "link": [] }));
-        }
-        self.members.insert("security".into(), ways.into());
-        self.problems(&[
-            ProblemKind::NoCredentials,
-            ProblemKind::InvalidCredentials,
-            ProblemKind::InsufficientRights,
-            ProblemKind::QuotaExceeded,
-            ProblemKind::IssuerUnavailable,
-        ])
-    }
-
-    /// What OpenAPI has no words for, under a name that begins with `x-`.
-    pub fn extended(mut self, name: &str, extension: Value) -> Self {
-        self.members.insert(name.into(), extension);
-        self
-    }
-
-    /// The description; each status lists its problems as examples.
-    pub fn into_json(self) -> Value {
-        let Self { members, mut problems, .. } = self;
-        problems.sort_unstable();
-        problems.dedup();
-        let mut operation = Value::Object(members);
-        for kind in problems {
-            let response = &mut operation["responses"][kind.status().to_string()];
+    /// Returns the operation. Each error status lists its problems as examples.
+    pub fn into_json(mut self) -> Value {
+        let schema = self.components.response::<Problem>();
+        for kind in BTreeSet::from_iter(std::mem::take(&mut self.problems)) {
+            let response = self.response_mut(kind.status());
             let titles = match response["description"].as_str() {
-                Some(others) => format!("{others}; {}", in_a_list(kind.title())),
+                Some(others) => format!("{others}; {}", uncapitalized(kind.title())),
                 None => kind.title().to_owned(),
             };
             response["description"] = titles.into();
             let content = &mut response["content"]["application/problem+json"];
-            content["schema"] = reference("Problem");
+            content["schema"] = schema.clone();
             let example = format!("#/components/examples/{}", kind.code());
             content["examples"][kind.code()] = json!({ "$ref": example });
         }
-        operation
+        self.json
+    }
+
+    fn response_mut(&mut self, status: u16) -> &mut Value {
+        &mut self.json["responses"][status.to_string()]
     }
 }
 
-/// An example of each problem, by its code, to which operations refer.
-pub fn problem_examples() -> Map<String, Value> {
-    let example = |kind: ProblemKind| {
-        let value = json!({
-            "type": format!("/problems/{}", kind.code()),
-            "title": kind.title(),
-            "status": kind.status(),
-            "detail": kind.explanation(),
-        });
-        (kind.code().to_owned(), json!({ "summary": kind.title(), "value": value }))
-    };
-    ProblemKind::ALL.into_iter().map(example).collect()
-}
-
-fn content(forms: impl IntoIterator<Item = Content>) -> Map<String, Value> {
-    let form = |(media_type, schema, example): Content| {
-        let mut form = json!({ "schema": schema });
-        if let Some(example) = example {
-            form["example"] = example;
-        }
-        (media_type.to_owned(), form)
-    };
-    forms.into_iter().map(form).collect()
-}
-
-fn in_a_list(title: &str) -> String {
+fn uncapitalized(title: &str) -> String {
     let mut letters = title.chars();
     letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()
 }

@@ -576,7 +576,7 @@ impl Line {
                 Err(problem) => return self.refuse(asked, problem).await,
             },
         };
-        self.reply(asked, &Reply::Subscribed(session), warnings).await?;
+        self.reply(asked, &Reply::Subscribed { session_id: session }, warnings).await?;
         let feed = self.subscriptions.add(session, frames, first, place);
         self.send(Outgoing::Feed(feed)).await
     }
@@ -597,7 +597,9 @@ impl Line {
             Err(problem) => return self.refuse(&asked, problem).await,
         };
         match self.subscriptions.remove(session) {
-            true => self.reply(&asked, &Reply::Unsubscribed(session), &warnings).await,
+            true => {
+                self.reply(&asked, &Reply::Unsubscribed { session_id: session }, &warnings).await
+            }
             false => {
                 let problem = wrong_session("a session that this socket follows", session);
                 self.refuse(&asked, problem).await
@@ -612,13 +614,15 @@ impl Line {
             Err(problem) => return self.refuse(&asked, problem).await,
         };
         match self.access().node.delete(session).await {
-            Ok(()) => self.reply(&asked, &Reply::Cancelled(session), &warnings).await,
+            Ok(()) => {
+                self.reply(&asked, &Reply::Cancelled { session_id: session }, &warnings).await
+            }
             Err(error) => self.refuse(&asked, *HttpProblem::from(error).0).await,
         }
     }
 
     async fn refuse(&self, asked: &Asked, problem: Problem) -> Result<(), Gone> {
-        self.reply(asked, &Reply::Error(Box::new(problem)), &[]).await
+        self.reply(asked, &Reply::Error { problem: Box::new(problem) }, &[]).await
     }
 
     async fn reply(&self, asked: &Asked, reply: &Reply, warnings: &[Warning]) -> Result<(), Gone> {

@@ -10,13 +10,17 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use actix_web::body::BodyStream;
+use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use actix_web_actors::ws::handshake;
+use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::http::access::Access;
+use crate::http::access::{Access, AccessRule};
+use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
+use crate::http::openapi::{Operation, Tag};
 use crate::http::request::address::query_pairs;
 use crate::http::transport::abortable_body::AbortableBody;
 use crate::http::transport::connection::Connection;
@@ -25,16 +29,56 @@ use crate::http::transport::socket_writer::Framing;
 use crate::http::websocket::conversation::{Conversation, Line};
 use crate::http::websocket::outbound::{Outbound, Urgent};
 use crate::http::websocket::subscriptions::Subscriptions;
+use crate::protocol::frame::Frame;
 use crate::protocol::json::{Fault, Faults};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::{Options, SocketRequest};
+use crate::protocol::socket::SocketAnswer;
 use crate::stream::frame_channel::ClientSocket;
 
 /// Answers that wait to be taken by a socket.
 const ANSWERS_WAITING_MAX: usize = 16;
 
-/// Opens a socket.
-pub async fn open(
+pub const OPEN_SOCKET: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/ws/solver",
+    access: AccessRule::AUTHENTICATED,
+    handler: |route| route.to(open),
+    operation: |operation| {
+        describe(operation.named("openSocket", Tag::Solving, "Open a WebSocket"))
+    },
+};
+
+pub const UPGRADE_TO_SOCKET: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/solve-stream",
+    access: AccessRule::AUTHENTICATED,
+    handler: |route| route.to(open),
+    operation: |operation| {
+        describe(operation.named("upgradeToSocket", Tag::Solving, "Upgrade to a WebSocket"))
+    },
+};
+
+fn describe(operation: Operation<'_>) -> Operation<'_> {
+    use ProblemKind::*;
+    let components = &mut *operation.components;
+    let messages = json!({
+        "received": components.request::<SocketRequest>(),
+        "sent": [components.response::<Frame>(), components.response::<SocketAnswer>()],
+    });
+    operation
+        .description(
+            "One socket subscribes to any number of sessions and also takes requests, each as one JSON text \
+             message (`SocketRequest`). The server sends frames (`Frame`) and responses (`SocketAnswer`).",
+        )
+        .query_fields::<Options>(|name| name == "flush_interval_ms")
+        .response(101, "The socket is open")
+        .problems(&[InvalidQuery, ForeignOrigin, UpgradeRequired])
+        .extension("x-websocket-messages", messages)
+}
+
+async fn open(
     request: HttpRequest,
     payload: Payload,
     access: Access,

@@ -270,7 +270,7 @@ impl Outbound {
         let detail = format!("a frame of session {} made weir panic", batch.session);
         let problem = Problem::new(ProblemKind::Internal, detail)
             .with_way_out("subscribe to the session again, or read its solution");
-        let text = Reply::Error(Box::new(problem)).to_json(&Asked::default(), &[]);
+        let text = Reply::Error { problem: Box::new(problem) }.to_json(&Asked::default(), &[]);
         Parser::write_message(&mut self.gathered, text, OpCode::Text, true, false);
         true
     }

@@ -1,11 +1,14 @@
 //! What a sender of updates is told about each: when it counts from, or why it does not.
 
-use crate::ids::{FeedPosition, SystemVersion, UpdateKey};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
 use crate::policy::durability::Persistence;
 use crate::protocol::costs::Receipt;
-use crate::protocol::json::JsonObject;
+use crate::protocol::json::{JsonObject, to_vec};
 use crate::protocol::problem::Problem;
-use crate::protocol::warning::write_warning;
+use crate::protocol::warning::Warning;
 
 /// What became of an update.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,7 +36,7 @@ impl CostAnswer {
 }
 
 /// How many updates became what.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Tally {
     pub accepted: u64,
     pub duplicates: u64,
@@ -48,101 +51,181 @@ impl Tally {
             CostAnswer::Refused(_) => self.refused += 1,
         }
     }
+}
 
-    fn write(self, object: &mut JsonObject<'_>) {
-        let Self { accepted, duplicates, refused } = self;
-        object
-            .integer("accepted", accepted)
-            .integer("duplicates", duplicates)
-            .integer("refused", refused);
+/// The outcome of one update.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct CostAcknowledgement<'a> {
+    #[schemars(extend("const" = "cost_acknowledgement"))]
+    r#type: &'static str,
+    /// The update's line in a stream, from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session_id: Option<SessionId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    feed: Option<&'a FeedName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    update_id: Option<&'a str>,
+    #[schemars(extend("enum" = ["accepted", "duplicate", "refused"]))]
+    status: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    system_version: Option<SystemVersion>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    position: Option<FeedPosition>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["kept", "pending", "not_kept"]))]
+    durability: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept_within_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<&'a Problem>,
+    /// Whether the system is solved with this update. Present only if `wait_ms` was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    settled: Option<bool>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    warnings: &'a [Warning],
+}
+
+impl<'a> CostAcknowledgement<'a> {
+    pub fn new(line: Option<u64>, receipt: &'a Receipt, answer: &'a CostAnswer) -> Self {
+        let Receipt { session, feed, key, warnings, settled, pointer: _, additions: _ } = receipt;
+        let (sequence, update_id) = match key {
+            Some(UpdateKey::Sequence(sequence)) => (Some(*sequence), None),
+            Some(UpdateKey::Id(id)) => (None, Some(&**id)),
+            None => (None, None),
+        };
+        let (status, position, persistence, problem) = match answer {
+            CostAnswer::Accepted(_, persistence) => ("accepted", None, *persistence, None),
+            CostAnswer::Duplicate(_, persistence) => ("duplicate", None, *persistence, None),
+            CostAnswer::Published(at, persistence) => ("accepted", Some(*at), *persistence, None),
+            CostAnswer::PublishedBefore(at, persistence) => {
+                ("duplicate", Some(*at), *persistence, None)
+            }
+            CostAnswer::Refused(problem) => ("refused", None, None, Some(&**problem)),
+        };
+        let (durability, delay) = match persistence {
+            Some(Persistence::Kept) => (Some("kept"), None),
+            Some(Persistence::KeptWithin(delay)) => (Some("pending"), Some(delay)),
+            Some(Persistence::NotKept) => (Some("not_kept"), None),
+            None => (None, None),
+        };
+        Self {
+            r#type: "cost_acknowledgement",
+            line,
+            session_id: *session,
+            feed: feed.as_ref(),
+            sequence,
+            update_id,
+            status,
+            system_version: answer.version(),
+            position,
+            durability,
+            kept_within_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)),
+            problem,
+            settled: *settled,
+            warnings,
+        }
+    }
+
+    /// Appends the same text as the derived serializer, but faster: there is one for every update.
+    fn write(&self, out: &mut Vec<u8>) {
+        let Self {
+            r#type,
+            line,
+            session_id,
+            feed,
+            sequence,
+            update_id,
+            status,
+            system_version,
+            position,
+            durability,
+            kept_within_ms,
+            problem,
+            settled,
+            warnings,
+        } = *self;
+        let mut object = JsonObject::open(out);
+        object.plain_text("type", r#type.as_bytes());
+        line.map(|line| object.integer("line", line));
+        session_id.map(|id| object.plain_text("session_id", id.hyphenated(&mut [0; 36])));
+        feed.map(|feed| object.text("feed", feed.as_str()));
+        sequence.map(|sequence| object.integer("sequence", sequence));
+        update_id.map(|id| object.text("update_id", id));
+        object.plain_text("status", status.as_bytes());
+        system_version.map(|version| object.integer("system_version", version.0));
+        position.map(|position| object.integer("position", position.0));
+        durability.map(|durability| object.plain_text("durability", durability.as_bytes()));
+        kept_within_ms.map(|delay| object.integer("kept_within_ms", delay));
+        problem.map(|problem| object.value("problem", problem));
+        settled.map(|settled| object.flag("settled", settled));
+        if !warnings.is_empty() {
+            object.value("warnings", &warnings);
+        }
+        object.close();
     }
 }
 
-/// Appends the acknowledgement of one update; `line` is where it stood in a stream, from 1.
+/// The outcomes of an array of updates, in its order.
+#[derive(Serialize, JsonSchema)]
+pub struct CostAcknowledgements<'a> {
+    #[schemars(extend("const" = "cost_acknowledgements"))]
+    pub r#type: &'static str,
+    #[serde(flatten)]
+    pub tally: Tally,
+    pub results: Vec<CostAcknowledgement<'a>>,
+}
+
+/// The last line of the response to a stream of updates.
+#[derive(Serialize, JsonSchema)]
+pub struct CostStreamEnd<'a> {
+    #[schemars(extend("const" = "end"))]
+    r#type: &'static str,
+    #[serde(flatten)]
+    tally: Tally,
+    /// The error that ended the stream, unless the client ended it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<&'a Problem>,
+}
+
+/// The response to one update, or to an array of updates.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+pub enum CostResponse<'a> {
+    One(CostAcknowledgement<'a>),
+    Array(CostAcknowledgements<'a>),
+}
+
+/// A line of the response to a stream of updates.
+#[derive(JsonSchema)]
+#[schemars(untagged, extend("x-variant-suffix" = "Line"))]
+pub enum CostStreamLine<'a> {
+    Acknowledgement(CostAcknowledgement<'a>),
+    End(CostStreamEnd<'a>),
+}
+
+/// Appends a [`CostAcknowledgement`]; `line` is the update's line in a stream, from 1.
 pub fn write_answer(out: &mut Vec<u8>, line: Option<u64>, receipt: &Receipt, answer: &CostAnswer) {
-    let Receipt { session, feed, key, warnings, settled, pointer: _, additions: _ } = receipt;
-    let mut object = JsonObject::open(out);
-    object.plain_text("type", b"cost_acknowledgement");
-    if let Some(line) = line {
-        object.integer("line", line);
-    }
-    if let Some(session) = session {
-        object.plain_text("session_id", session.hyphenated(&mut [0; 36]));
-    }
-    if let Some(feed) = feed {
-        object.text("feed", feed.as_str());
-    }
-    match key {
-        Some(UpdateKey::Sequence(sequence)) => drop(object.integer("sequence", *sequence)),
-        Some(UpdateKey::Id(id)) => drop(object.text("update_id", id)),
-        None => {}
-    }
-    match answer {
-        CostAnswer::Accepted(version, standing) => {
-            object.plain_text("status", b"accepted").integer("system_version", version.0);
-            write_standing(&mut object, *standing);
-        }
-        CostAnswer::Duplicate(version, standing) => {
-            object.plain_text("status", b"duplicate").integer("system_version", version.0);
-            write_standing(&mut object, *standing);
-        }
-        CostAnswer::Published(position, standing) => {
-            object.plain_text("status", b"accepted").integer("position", position.0);
-            write_standing(&mut object, *standing);
-        }
-        CostAnswer::PublishedBefore(position, standing) => {
-            object.plain_text("status", b"duplicate").integer("position", position.0);
-            write_standing(&mut object, *standing);
-        }
-        CostAnswer::Refused(problem) => {
-            object.plain_text("status", b"refused");
-            object.member("problem").extend_from_slice(&problem.to_json());
-        }
-    }
-    if let Some(settled) = settled {
-        object.flag("settled", *settled);
-    }
-    if !warnings.is_empty() {
-        object.array("warnings", warnings, write_warning);
-    }
-    object.close();
+    CostAcknowledgement::new(line, receipt, answer).write(out);
 }
 
-/// Whether it would outlast the process; nothing where nothing is kept.
-fn write_standing(object: &mut JsonObject<'_>, standing: Option<Persistence>) {
-    match standing {
-        None => {}
-        Some(Persistence::Kept) => drop(object.plain_text("durability", b"kept")),
-        Some(Persistence::KeptWithin(within)) => {
-            let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
-            object.plain_text("durability", b"pending").integer("kept_within_ms", within_ms);
-        }
-        Some(Persistence::NotKept) => drop(object.plain_text("durability", b"not_kept")),
-    }
-}
-
-/// Appends the answer to an array: the acknowledgements in its order.
+/// Appends [`CostAcknowledgements`].
 pub fn write_answers(out: &mut Vec<u8>, answers: &[(Receipt, CostAnswer)]) {
     let mut tally = Tally::default();
     answers.iter().for_each(|(_, answer)| tally.count(answer));
     let mut object = JsonObject::open(out);
-    object.plain_text("type", b"cost_acknowledgements");
-    tally.write(&mut object);
+    object.plain_text("type", b"cost_acknowledgements").fields(&tally);
     object.array("results", answers, |out, (receipt, answer)| {
         write_answer(out, None, receipt, answer);
     });
     object.close();
 }
 
-/// Appends the last line of a stream: what became of its lines, and the problem that ended it if
-/// it was not the sender.
+/// Appends a [`CostStreamEnd`] and its newline.
 pub fn write_end(out: &mut Vec<u8>, tally: Tally, problem: Option<&Problem>) {
-    let mut object = JsonObject::open(out);
-    object.plain_text("type", b"end");
-    tally.write(&mut object);
-    if let Some(problem) = problem {
-        object.member("problem").extend_from_slice(&problem.to_json());
-    }
-    object.close();
+    out.extend(to_vec(&CostStreamEnd { r#type: "end", tally, problem }));
     out.push(b'\n');
 }

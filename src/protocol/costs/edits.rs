@@ -8,9 +8,9 @@ use crate::protocol::json::{Fault, JsonReader, Malformed};
 use crate::protocol::matrix::unknown_member;
 use crate::protocol::warning::Warning;
 
-const DELTA_MEMBERS: [&str; 2] = ["indices", "values"];
-const RHS_MEMBERS: [&str; 3] = ["index", "old_value", "new_value"];
-const ENTRY_MEMBERS: [&str; 4] = ["row", "col", "old_value", "new_value"];
+pub const DELTA_MEMBERS: [&str; 2] = ["indices", "values"];
+pub const RHS_MEMBERS: [&str; 3] = ["index", "old_value", "new_value"];
+pub const ENTRY_MEMBERS: [&str; 4] = ["row", "col", "old_value", "new_value"];
 
 /// Most warnings about one update.
 pub const WARNINGS_MAX: usize = 16;

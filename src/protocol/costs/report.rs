@@ -21,7 +21,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
 /// Members of a report that are read.
-pub(super) const MEMBERS: [&str; 9] = [
+pub const MEMBERS: [&str; 9] = [
     "type",
     "session_id",
     "node_id",
@@ -34,7 +34,7 @@ pub(super) const MEMBERS: [&str; 9] = [
 ];
 /// The year 2255. A float holds every microsecond up to there. A time in a smaller unit is refused, because it would
 /// make all later reports of its agent look old.
-pub(super) const MILLISECONDS_MAX: f64 = 9e12;
+pub const MILLISECONDS_MAX: f64 = 9e12;
 const TYPE: &str = "the string \"cost_report\"";
 const TIME: &str = "milliseconds since 1970, or a time such as 2026-01-31T12:00:00Z";
 

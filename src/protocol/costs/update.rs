@@ -14,7 +14,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
 /// Members of an update that are read.
-pub(super) const MEMBERS: [&str; 12] = [
+pub const MEMBERS: [&str; 12] = [
     "type",
     "session_id",
     "feed",

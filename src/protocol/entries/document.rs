@@ -2,98 +2,149 @@
 
 use std::time::Duration;
 
-use weir_solver::advanced::entries::{Accuracy, BoundKind, EntryAnswer};
+use schemars::JsonSchema;
+use serde::Serialize;
+use weir_solver::advanced::entries::{Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod};
 
+use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::entries::{AnswerGround, EntriesAnswer};
-use crate::protocol::json::{JsonObject, write_string};
+use crate::protocol::json::{finite, to_vec};
 use crate::protocol::warning::Warning;
 
-/// The answer, `application/json`. About 400 bytes an entry.
-pub fn to_json(answer: &EntriesAnswer) -> Vec<u8> {
-    let EntriesAnswer {
-        unknowns,
-        nonzeros,
-        options,
-        ground,
-        entries,
-        touched_entries,
-        took,
-        warnings,
-    } = answer;
-    let mut out = Vec::with_capacity(512 + 512 * entries.len());
-    let mut document = JsonObject::open(&mut out);
-    if let AnswerGround::Session { session, system_version, converged } = ground {
-        document
-            .text("session_id", &session.to_string())
-            .integer("system_version", system_version.0)
-            .flag("converged", *converged);
-    }
-    document.integer("unknowns", *unknowns as u64).integer("nonzeros", *nonzeros as u64).object(
-        "accuracy",
-        |object| match options.accuracy {
-            Accuracy::Absolute(accuracy) => drop(object.number("absolute", accuracy)),
-            Accuracy::Relative(accuracy) => drop(object.number("relative", accuracy)),
-        },
-    );
-    if let AnswerGround::System { set_up, set_up_took } = ground {
-        document.object("set_up", |object| {
-            object
-                .text("finding", &set_up.finding)
-                .integer("touched_entries", set_up.touched_entries)
-                .number("took_ms", milliseconds(*set_up_took));
-        });
-    }
-    document
-        .array("entries", entries, |out, (answer, took)| write_entry(out, answer, *took))
-        .integer("touched_entries", *touched_entries)
-        .number("took_ms", milliseconds(*took))
-        .array("warnings", warnings, |out, Warning { pointer, detail }| {
-            let mut object = JsonObject::open(out);
-            object.text("pointer", pointer).text("detail", detail);
-            object.close();
-        });
-    document.close();
-    out
+/// The requested entries, in the order of the request.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "EntriesAnswer")]
+pub struct EntriesDocument<'a> {
+    #[serde(flatten)]
+    session: Option<SessionState>,
+    unknowns: usize,
+    nonzeros: usize,
+    #[serde(with = "EntryAccuracy")]
+    accuracy: Accuracy,
+    /// Present if the request carried its own system.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    set_up: Option<EntriesSetup<'a>>,
+    entries: Vec<SolutionEntry<'a>>,
+    /// Number of matrix entries read or written.
+    touched_entries: u64,
+    took_ms: f64,
+    warnings: &'a [Warning],
 }
 
-fn write_entry(out: &mut Vec<u8>, answer: &EntryAnswer, took: Duration) {
-    let EntryAnswer {
-        entry,
-        value,
-        kind,
-        bound,
-        failure,
-        method,
-        reasons,
-        touched_entries,
-        pushes,
-        walks,
-        end,
-    } = answer;
-    let mut object = JsonObject::open(out);
-    object
-        .integer("entry", *entry as u64)
-        .optional_number("value", *value)
-        .object("error_bound", |object| {
-            object.text("kind", kind.as_str());
-            if *kind == BoundKind::None {
-                return;
+/// The live session that the entries are from.
+#[derive(Serialize, JsonSchema)]
+struct SessionState {
+    session_id: SessionId,
+    system_version: SystemVersion,
+    converged: bool,
+}
+
+/// The requested accuracy.
+#[derive(Serialize, JsonSchema)]
+#[serde(remote = "Accuracy", rename_all = "snake_case")]
+#[schemars(inline)]
+enum EntryAccuracy {
+    Absolute(f64),
+    Relative(f64),
+}
+
+/// The work before the first entry.
+#[derive(Serialize, JsonSchema)]
+struct EntriesSetup<'a> {
+    finding: &'a str,
+    /// Number of matrix entries read or written.
+    touched_entries: u64,
+    took_ms: f64,
+}
+
+/// One entry of the solution, as far as it is known.
+#[derive(Serialize, JsonSchema)]
+struct SolutionEntry<'a> {
+    entry: usize,
+    /// `null` if the search ended before anything was known.
+    #[serde(serialize_with = "finite")]
+    value: Option<f64>,
+    error_bound: EntryBound,
+    end: EntryEnd,
+    method: EntryMethod,
+    reasons: &'a [String],
+    /// Number of matrix entries read or written.
+    touched_entries: u64,
+    pushes: u64,
+    walks: u64,
+    took_ms: f64,
+}
+
+/// Bound on the error of one entry. `relative` is relative to the entry itself, and `null` if that may be 0.
+#[derive(Serialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+enum EntryBound {
+    /// Holds with all rounding errors included.
+    Proven {
+        absolute: Option<f64>,
+        relative: Option<f64>,
+    },
+    /// Holds with the probability `confidence`.
+    Probabilistic {
+        absolute: Option<f64>,
+        relative: Option<f64>,
+        confidence: f64,
+    },
+    /// A first-order estimate.
+    Estimated {
+        absolute: Option<f64>,
+        relative: Option<f64>,
+    },
+    None,
+}
+
+/// Returns the text of the response, about 400 bytes per entry.
+pub fn to_json(answer: &EntriesAnswer) -> Vec<u8> {
+    let (session, set_up) = match answer.ground {
+        AnswerGround::Session { session, system_version, converged } => {
+            (Some(SessionState { session_id: session, system_version, converged }), None)
+        }
+        AnswerGround::System { ref set_up, set_up_took } => {
+            let (touched_entries, took_ms) = (set_up.touched_entries, milliseconds(set_up_took));
+            (None, Some(EntriesSetup { finding: &set_up.finding, touched_entries, took_ms }))
+        }
+    };
+    to_vec(&EntriesDocument {
+        session,
+        unknowns: answer.unknowns,
+        nonzeros: answer.nonzeros,
+        accuracy: answer.options.accuracy,
+        set_up,
+        entries: answer.entries.iter().map(|(entry, took)| entry_of(entry, *took)).collect(),
+        touched_entries: answer.touched_entries,
+        took_ms: milliseconds(answer.took),
+        warnings: &answer.warnings,
+    })
+}
+
+fn entry_of(answer: &EntryAnswer, took: Duration) -> SolutionEntry<'_> {
+    let absolute = Some(answer.bound).filter(|bound| bound.is_finite());
+    let relative = relative(answer.value.unwrap_or(0.0), answer.bound);
+    let confidence = 1.0 - answer.failure;
+    SolutionEntry {
+        entry: answer.entry,
+        value: answer.value,
+        error_bound: match answer.kind {
+            BoundKind::Proven => EntryBound::Proven { absolute, relative },
+            BoundKind::Probabilistic => {
+                EntryBound::Probabilistic { absolute, relative, confidence }
             }
-            object
-                .optional_number("absolute", Some(*bound).filter(|bound| bound.is_finite()))
-                .optional_number("relative", relative(value.unwrap_or(0.0), *bound));
-            if *kind == BoundKind::Probabilistic {
-                object.number("confidence", 1.0 - failure);
-            }
-        })
-        .text("end", end.as_str())
-        .text("method", method.as_str())
-        .array("reasons", reasons, |out, reason| write_string(out, reason))
-        .integer("touched_entries", *touched_entries)
-        .integer("pushes", *pushes)
-        .integer("walks", *walks)
-        .number("took_ms", milliseconds(took));
-    object.close();
+            BoundKind::Estimated => EntryBound::Estimated { absolute, relative },
+            BoundKind::None => EntryBound::None,
+        },
+        end: answer.end,
+        method: answer.method,
+        reasons: &answer.reasons,
+        touched_entries: answer.touched_entries,
+        pushes: answer.pushes,
+        walks: answer.walks,
+        took_ms: milliseconds(took),
+    }
 }
 
 /// Against `|x*_i|`, which is at least `|value| − bound`; none where that is not positive.

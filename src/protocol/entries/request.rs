@@ -23,7 +23,7 @@ pub const ENTRIES_MAX: usize = 1_000;
 /// Longest time that a request may take.
 pub const TIME_BUDGET_MAX: Duration = Duration::from_secs(60);
 
-pub(super) const MEMBERS: [&str; 11] = [
+pub const MEMBERS: [&str; 11] = [
     "session_id",
     "matrix",
     "vector",

@@ -1,10 +1,23 @@
 //! JSON text into a byte buffer, without an intermediate tree.
 
-/// Appends the shortest text that reads back as `value`. JSON has no number beyond the range: what exceeds it, as the
-/// norm of a residual may, and what is no number at all, is told as the largest there is.
+use serde::Serialize;
+
+use crate::protocol::json::field::Floats;
+
+/// Returns the JSON text of a wire type.
+pub fn to_vec(value: &impl Serialize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(512);
+    write_value(&mut out, value);
+    out
+}
+
+fn write_value(out: &mut Vec<u8>, value: &impl Serialize) {
+    serde_json::to_writer(out, value).expect("wire types have string keys, and a Vec cannot fail");
+}
+
+/// Appends the shortest text that parses back to `value`. JSON has no infinity or NaN, so these are clamped.
 pub fn write_f64(out: &mut Vec<u8>, value: f64) {
-    let value = if value.is_nan() { f64::MAX } else { value.clamp(f64::MIN, f64::MAX) };
-    out.extend_from_slice(zmij::Buffer::new().format_finite(value).as_bytes());
+    out.extend_from_slice(zmij::Buffer::new().format_finite(value.clamped()).as_bytes());
 }
 
 /// Appends `value` in decimal.
@@ -83,7 +96,7 @@ impl<'a> JsonObject<'a> {
     pub fn optional_number(&mut self, name: &str, value: Option<f64>) -> &mut Self {
         match value {
             Some(value) => self.number(name, value),
-            None => self.null(name),
+            None => self.value(name, &()),
         }
     }
 
@@ -92,28 +105,29 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// Writes `null` for `None`.
-    pub fn optional_integer(&mut self, name: &str, value: Option<u64>) -> &mut Self {
-        match value {
-            Some(value) => self.integer(name, value),
-            None => self.null(name),
-        }
-    }
-
     pub fn flag(&mut self, name: &str, value: bool) -> &mut Self {
         self.member(name).extend_from_slice(if value { b"true" } else { b"false" });
         self
     }
 
-    pub fn null(&mut self, name: &str) -> &mut Self {
-        self.member(name).extend_from_slice(b"null");
+    /// Writes a field with its derived serializer.
+    pub fn value(&mut self, name: &str, value: &impl Serialize) -> &mut Self {
+        write_value(self.member(name), value);
         self
     }
 
-    /// Writes a value as serde does.
-    pub fn value(&mut self, name: &str, value: &impl serde::Serialize) -> &mut Self {
-        serde_json::to_writer(self.member(name), value)
-            .expect("its members have names, and a Vec takes all bytes");
+    /// Writes all fields of a struct with its derived serializer, like `#[serde(flatten)]`.
+    pub fn fields(&mut self, fields: &impl Serialize) -> &mut Self {
+        assert!(!self.empty, "the fields follow another one");
+        let start = self.out.len();
+        write_value(self.out, fields);
+        self.out.pop();
+        // The struct's opening brace becomes the separator.
+        match &mut self.out[start..] {
+            [b'{'] => self.out.truncate(start),
+            [brace @ b'{', ..] => *brace = b',',
+            _ => panic!("only a struct has fields"),
+        }
         self
     }
 

@@ -1,11 +1,15 @@
 //! The closed set of problem types, with their titles, statuses and explanations. How one is written is
 //! decided in `problem`.
 
+use std::borrow::Cow;
+
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{LiveStop, StopReason};
 
 /// The kind of a problem: last segment of its `type`, title, status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "ProblemType", try_from = "ProblemType")]
 pub enum ProblemKind {
     MalformedBody,
     InvalidRequest,
@@ -73,6 +77,34 @@ pub enum ProblemKind {
     UnsuitedPreconditioner,
     MemoryBudget,
     Corrupted,
+}
+
+/// The fields that all problems of one kind share.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ProblemType {
+    /// A URL that explains this kind of problem.
+    #[schemars(extend("enum" = ProblemKind::ALL.map(ProblemKind::url).to_vec()))]
+    r#type: String,
+    title: Cow<'static, str>,
+    #[schemars(range(min = 400, max = 599))]
+    status: u16,
+}
+
+impl From<ProblemKind> for ProblemType {
+    fn from(kind: ProblemKind) -> Self {
+        Self { r#type: kind.url(), title: kind.title().into(), status: kind.status() }
+    }
+}
+
+impl TryFrom<ProblemType> for ProblemKind {
+    type Error = &'static str;
+
+    fn try_from(problem: ProblemType) -> Result<Self, Self::Error> {
+        Self::ALL
+            .into_iter()
+            .find(|kind| kind.url() == problem.r#type)
+            .ok_or("unknown problem type")
+    }
 }
 
 impl ProblemKind {
@@ -178,6 +210,10 @@ impl ProblemKind {
     /// The last segment of the problem's `type`.
     pub fn code(self) -> &'static str {
         self.facts().0
+    }
+
+    fn url(self) -> String {
+        format!("/problems/{}", self.code())
     }
 
     pub fn status(self) -> u16 {

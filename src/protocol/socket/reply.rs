@@ -1,69 +1,70 @@
 //! Answers to single requests over a WebSocket.
 
-use crate::ids::SessionId;
-use crate::protocol::json::JsonObject;
-use crate::protocol::problem::Problem;
-use crate::protocol::socket::{Asked, RequestId};
-use crate::protocol::warning::Warning;
-use crate::protocol::warning::write_warning;
+use schemars::JsonSchema;
+use serde::Serialize;
 
-/// What came of a request.
-#[derive(Debug, Clone, PartialEq)]
+use crate::ids::SessionId;
+use crate::protocol::costs::CostAcknowledgement;
+use crate::protocol::json::{JsonObject, to_vec};
+use crate::protocol::problem::Problem;
+use crate::protocol::socket::Asked;
+use crate::protocol::verification::VerifyAnswer;
+use crate::protocol::warning::Warning;
+
+/// The responses that exist only on a WebSocket.
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
+#[serde(tag = "type", rename_all = "snake_case")]
 pub enum Reply {
     /// The session's frames follow.
-    Subscribed(SessionId),
-    /// None of its frames follow.
-    Unsubscribed(SessionId),
-    /// The session was ended and is forgotten.
-    Cancelled(SessionId),
-    /// The socket goes on with the new token.
+    Subscribed { session_id: SessionId },
+    /// No more frames of the session follow.
+    Unsubscribed { session_id: SessionId },
+    /// The session was ended and deleted.
+    Cancelled { session_id: SessionId },
+    /// The socket continues with the new token.
     Authorized,
+    /// The response to `ping`.
     Pong,
-    Error(Box<Problem>),
+    /// The request failed.
+    Error { problem: Box<Problem> },
+}
+
+/// A response to a request on a WebSocket.
+#[derive(Serialize, JsonSchema)]
+#[schemars(extend("x-variant-suffix" = "Answer"))]
+pub struct SocketAnswer<'a> {
+    #[serde(flatten)]
+    #[schemars(with = "AnyReply<'a>")]
+    reply: &'a Reply,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    warnings: &'a [Warning],
+    #[serde(flatten)]
+    asked: &'a Asked,
+}
+
+/// Updates and checks get the same responses as over HTTP, completed by [`join_request`].
+#[derive(JsonSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+enum AnyReply<'a> {
+    Socket(Reply),
+    Update(Box<CostAcknowledgement<'a>>),
+    Check(Box<VerifyAnswer>),
 }
 
 impl Reply {
-    /// The answer as a message.
+    /// Returns the text of the message.
     pub fn to_json(&self, asked: &Asked, warnings: &[Warning]) -> Vec<u8> {
-        let mut out = Vec::with_capacity(256);
-        let mut object = JsonObject::open(&mut out);
-        let mut about = |name: &[u8], session: &SessionId| {
-            object.plain_text("type", name);
-            object.plain_text("session_id", session.hyphenated(&mut [0; 36]));
-        };
-        match self {
-            Self::Subscribed(session) => about(b"subscribed", session),
-            Self::Unsubscribed(session) => about(b"unsubscribed", session),
-            Self::Cancelled(session) => about(b"cancelled", session),
-            Self::Authorized => drop(object.plain_text("type", b"authorized")),
-            Self::Pong => drop(object.plain_text("type", b"pong")),
-            Self::Error(problem) => {
-                object.plain_text("type", b"error");
-                object.member("problem").extend_from_slice(&problem.to_json());
-            }
-        }
-        if !warnings.is_empty() {
-            object.array("warnings", warnings, write_warning);
-        }
-        object.close();
-        join_request(&mut out, asked);
-        out
+        to_vec(&SocketAnswer { reply: self, warnings, asked })
     }
 }
 
-/// Adds to a JSON object, the last thing in `out`, which request it answers.
+/// Adds `in_reply_to` and `request_id` to the JSON object at the end of `out`.
 pub fn join_request(out: &mut Vec<u8>, asked: &Asked) {
     let closing = out.pop();
     debug_assert_eq!(closing, Some(b'}'), "an object ends with a brace");
     let mut object = JsonObject::resume(out);
-    if let Some(kind) = asked.kind {
-        object.text("in_reply_to", kind.as_str());
-    }
-    match &asked.request_id {
-        Some(RequestId::Text(text)) => drop(object.text("request_id", text)),
-        Some(RequestId::Number(number)) => drop(object.integer("request_id", *number)),
-        None => {}
-    }
+    object.fields(asked);
     object.close();
 }
 
@@ -71,7 +72,7 @@ pub fn join_request(out: &mut Vec<u8>, asked: &Asked) {
 mod tests {
     use super::*;
     use crate::protocol::problem::ProblemKind;
-    use crate::protocol::socket::MessageKind;
+    use crate::protocol::socket::{MessageKind, RequestId};
 
     #[test]
     fn an_answer_names_what_it_answers() {
@@ -83,8 +84,8 @@ mod tests {
         };
         let text =
             |reply: Reply, asked: &Asked| String::from_utf8(reply.to_json(asked, &[])).unwrap();
-        insta::assert_snapshot!(text(Reply::Subscribed(session), &asked), @r#"{"type":"subscribed","session_id":"00000000-0000-4000-8000-000000000005","in_reply_to":"subscribe","request_id":"a\"b"}"#);
+        insta::assert_snapshot!(text(Reply::Subscribed { session_id: session }, &asked), @r#"{"type":"subscribed","session_id":"00000000-0000-4000-8000-000000000005","in_reply_to":"subscribe","request_id":"a\"b"}"#);
         let problem = Problem::new(ProblemKind::UnknownSession, "there is none");
-        insta::assert_snapshot!(text(Reply::Error(Box::new(problem)), &Asked::default()), @r#"{"type":"error","problem":{"type":"/problems/unknown-session","title":"There is no such session","status":404,"detail":"there is none"}}"#);
+        insta::assert_snapshot!(text(Reply::Error { problem: Box::new(problem) }, &Asked::default()), @r#"{"type":"error","problem":{"type":"/problems/unknown-session","title":"There is no such session","status":404,"detail":"there is none"}}"#);
     }
 }

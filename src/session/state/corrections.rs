@@ -7,7 +7,7 @@ use weir_solver::advanced::{Corrected, Correction, MethodSwitch, StopReason};
 
 use crate::policy::correcting::{Cause, Corrector, Drift, DriftKind};
 use crate::policy::residuals::Observation;
-use crate::protocol::frame::{CorrectionMade, FrameBody};
+use crate::protocol::frame::{CorrectionCause, CorrectionEffect, CorrectionMade, FrameBody};
 use crate::runtime::event::Event;
 use crate::session::effect::{Effect, Observed};
 use crate::session::question::ProbedState;
@@ -132,15 +132,19 @@ impl State {
         let finite = |norm: f64| norm.is_finite().then_some(norm);
         FrameBody::Correction(Box::new(CorrectionMade {
             iteration,
-            cause: drift.map_or(Cause::Drift(DriftKind::Gap), |drift| Cause::Drift(drift.kind)),
-            severity: drift.and_then(|drift| finite(drift.severity)),
+            cause: CorrectionCause {
+                kind: drift.map_or(Cause::Drift(DriftKind::Gap), |drift| Cause::Drift(drift.kind)),
+                severity: drift.and_then(|drift| finite(drift.severity)),
+            },
             action,
-            method: corrected.method,
-            preconditioner: corrected.preconditioner,
-            damping: corrected.damping,
-            believed_norm: finite(corrected.believed_norm),
-            residual_norm: finite(corrected.residual_norm),
-            repaired_rows: corrected.repaired_rows as u64,
+            effect: CorrectionEffect {
+                method: corrected.method,
+                preconditioner: corrected.preconditioner,
+                damping: corrected.damping,
+                believed_residual_norm: finite(corrected.believed_norm),
+                residual_norm: finite(corrected.residual_norm),
+                repaired_rows: corrected.repaired_rows as u64,
+            },
         }))
     }
 
@@ -165,15 +169,16 @@ impl State {
         };
         Some(FrameBody::Correction(Box::new(CorrectionMade {
             iteration,
-            cause,
-            severity: None,
+            cause: CorrectionCause { kind: cause, severity: None },
             action: Correction::OtherMethod,
-            method: switch.to,
-            preconditioner: self.summary.preconditioner,
-            damping: None,
-            believed_norm: None,
-            residual_norm: self.convergence.residual_norm(),
-            repaired_rows: 0,
+            effect: CorrectionEffect {
+                method: switch.to,
+                preconditioner: self.summary.preconditioner,
+                damping: None,
+                believed_residual_norm: None,
+                residual_norm: self.convergence.residual_norm(),
+                repaired_rows: 0,
+            },
         })))
     }
 

@@ -12,7 +12,10 @@ use weir_solver::advanced::{OtherMethods, Outcome, StopReason};
 
 use crate::ids::FrameSequence;
 use crate::policy::remedy;
-use crate::protocol::frame::{ConvergenceSignal, End, EndReason, FrameBody, StreamError};
+use crate::protocol::frame::{
+    ConvergenceCriteria, ConvergenceSignal, ConvergenceState, End, EndReason, FrameBody,
+    StreamError,
+};
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::event::Event;
 use crate::session::effect::Effect;
@@ -47,11 +50,13 @@ impl State {
             Outcome::Stopped(stop) => {
                 let others = self.life.solve().map_or(OtherMethods::None, Solve::other_methods);
                 if let Some(way_out) = remedy::way_out(&stop, others) {
-                    self.announce(vec![FrameBody::Error(StreamError {
-                        kind: ProblemKind::of_stop(&stop),
-                        detail: stop.to_string(),
-                        way_out: Some(way_out),
-                    })]);
+                    self.announce(vec![FrameBody::Error {
+                        problem: StreamError {
+                            kind: ProblemKind::of_stop(&stop),
+                            detail: stop.to_string(),
+                            way_out: Some(way_out),
+                        },
+                    }]);
                 }
                 self.end_because(end_reason(&stop), stop.to_string());
             }
@@ -66,11 +71,13 @@ impl State {
             true => "come back: the session goes on from the store; and report this as a defect",
             false => "try another method, and report this as a defect",
         };
-        self.announce(vec![FrameBody::Error(StreamError {
-            kind: ProblemKind::Internal,
-            detail: format!("a solver worker failed: {}", failure.message),
-            way_out: Some(way_out.to_owned()),
-        })]);
+        self.announce(vec![FrameBody::Error {
+            problem: StreamError {
+                kind: ProblemKind::Internal,
+                detail: format!("a solver worker failed: {}", failure.message),
+                way_out: Some(way_out.to_owned()),
+            },
+        }]);
         match goes_on {
             true => self.leave_for_store(),
             false => self.end(ends.unwrap_or(EndReason::InternalError)),
@@ -118,12 +125,16 @@ impl State {
             && matches!(reason, EndReason::Parked | EndReason::Moved | EndReason::Draining);
         if let Some(residual_norm) = residual_norm.filter(|_| !goes_on) {
             bodies.push(FrameBody::ConvergenceSignal(ConvergenceSignal {
-                residual_threshold: self.summary.residual_threshold,
-                consecutive_iterations: CONSECUTIVE_STATES,
-                swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
-                swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
-                residual_norm,
-                iterations_below_threshold: self.progress.states_below_threshold,
+                criteria: ConvergenceCriteria {
+                    residual_threshold: self.summary.residual_threshold,
+                    consecutive_iterations: CONSECUTIVE_STATES,
+                    swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
+                },
+                current_state: ConvergenceState {
+                    residual_norm,
+                    iterations_below_threshold: self.progress.states_below_threshold,
+                    swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
+                },
                 converged: reason == EndReason::Converged
                     || self.stream.live && solution.as_ref().is_some_and(|state| state.converged),
                 settled_version: (solution.as_ref())

@@ -74,11 +74,15 @@ impl State {
 }
 
 fn gap(feed: &FeedName, FeedPosition(after): FeedPosition) -> FrameBody {
-    FrameBody::Error(StreamError {
-        kind: ProblemKind::FeedGap,
-        detail: format!("updates of the feed `{feed}` after position {after} may be missing"),
-        way_out: Some("set the entries that the feed changes, or open the session anew".to_owned()),
-    })
+    FrameBody::Error {
+        problem: StreamError {
+            kind: ProblemKind::FeedGap,
+            detail: format!("updates of the feed `{feed}` after position {after} may be missing"),
+            way_out: Some(
+                "set the entries that the feed changes, or open the session anew".to_owned(),
+            ),
+        },
+    }
 }
 
 fn refusal(
@@ -87,13 +91,17 @@ fn refusal(
     FeedPosition(first): FeedPosition,
     reason: &str,
 ) -> FrameBody {
-    FrameBody::Error(StreamError {
-        kind: ProblemKind::FeedUpdateRefused,
-        detail: format!(
-            "{count} of the updates of the feed `{feed}` did not count; the first at position {first}: {reason}"
-        ),
-        way_out: Some("send this session a change that fits it, by its `session_id`".to_owned()),
-    })
+    FrameBody::Error {
+        problem: StreamError {
+            kind: ProblemKind::FeedUpdateRefused,
+            detail: format!(
+                "{count} of the updates of the feed `{feed}` did not count; the first at position {first}: {reason}"
+            ),
+            way_out: Some(
+                "send this session a change that fits it, by its `session_id`".to_owned(),
+            ),
+        },
+    }
 }
 
 /// Why an update does not count; none if it does.

@@ -7,7 +7,8 @@ use crate::ids::SystemVersion;
 use crate::policy::convergence::Measured;
 use crate::policy::remedy;
 use crate::protocol::frame::{
-    ConvergenceSignal, FrameBody, IterationUpdate, MethodChanged, Prepared, Restored, StreamError,
+    ConvergenceCriteria, ConvergenceSignal, ConvergenceState, FrameBody, IterationUpdate,
+    MethodChanged, Prepared, Restored, StreamError,
 };
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::warning::Warning;
@@ -24,12 +25,16 @@ impl State {
         self.convergence.is_news(state.system_version);
         self.announce(vec![
             FrameBody::ConvergenceSignal(ConvergenceSignal {
-                residual_threshold: self.summary.residual_threshold,
-                consecutive_iterations: CONSECUTIVE_STATES,
-                swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
-                swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
-                residual_norm: state.residual_norm,
-                iterations_below_threshold: self.progress.states_below_threshold,
+                criteria: ConvergenceCriteria {
+                    residual_threshold: self.summary.residual_threshold,
+                    consecutive_iterations: CONSECUTIVE_STATES,
+                    swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
+                },
+                current_state: ConvergenceState {
+                    residual_norm: state.residual_norm,
+                    iterations_below_threshold: self.progress.states_below_threshold,
+                    swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
+                },
                 converged: true,
                 settled_version: Some(state.system_version),
                 skipped: 0,
@@ -53,13 +58,17 @@ impl State {
             self.stuck = None;
         }
         Some(FrameBody::ConvergenceSignal(ConvergenceSignal {
-            residual_threshold,
-            consecutive_iterations: CONSECUTIVE_STATES,
-            swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
-            swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
-            residual_norm,
-            // The state itself is one more.
-            iterations_below_threshold: self.progress.states_below_threshold + 1,
+            criteria: ConvergenceCriteria {
+                residual_threshold,
+                consecutive_iterations: CONSECUTIVE_STATES,
+                swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
+            },
+            current_state: ConvergenceState {
+                residual_norm,
+                // The state itself is one more.
+                iterations_below_threshold: self.progress.states_below_threshold + 1,
+                swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
+            },
             converged: true,
             settled_version: Some(version),
             skipped: 0,
@@ -109,11 +118,13 @@ impl State {
             return None;
         }
         self.stuck = Some(detail.clone());
-        Some(FrameBody::Error(StreamError {
-            kind: ProblemKind::of_live_stop(stop),
-            detail,
-            way_out: Some(remedy::way_out_of_live_stop(stop, self.summary.method_requested)),
-        }))
+        Some(FrameBody::Error {
+            problem: StreamError {
+                kind: ProblemKind::of_live_stop(stop),
+                detail,
+                way_out: Some(remedy::way_out_of_live_stop(stop, self.summary.method_requested)),
+            },
+        })
     }
 
     pub(super) fn update_of(&mut self, state: StateReport) -> IterationUpdate {

@@ -140,7 +140,8 @@ pub fn solution_of(state: &SolutionState) -> Solution {
         residual_norm: state.residual_norm,
         relative_residual: state.relative_residual,
         converged: state.converged,
-        accuracy: state.accuracy.clone(),
+        unknowns: state.x.len() as u32,
+        accuracy: state.accuracy.clone().map(Into::into),
         x: Arc::clone(&state.x),
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use weir_solver::Accuracy;
 
 use super::Client;
 use crate::ids::SessionId;
@@ -105,7 +106,7 @@ impl Client {
 }
 
 fn state_of(frame: &Frame, solution: &Solution) -> SolutionState {
-    let Solution { iteration, residual_norm, relative_residual, converged, accuracy, x } =
+    let Solution { iteration, residual_norm, relative_residual, converged, accuracy, x, .. } =
         solution.clone();
     let system_version = frame.system_version;
     SolutionState {
@@ -114,7 +115,7 @@ fn state_of(frame: &Frame, solution: &Solution) -> SolutionState {
         residual_norm,
         relative_residual,
         converged,
-        accuracy,
+        accuracy: accuracy.map(|accuracy| Accuracy::of_bound(accuracy.error_bound)),
         x,
     }
 }

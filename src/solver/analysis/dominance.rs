@@ -8,11 +8,13 @@
 //! nonzeros, to one with `>` (Shivakumar and Chew 1974; Azimzadeh, Math. Comp. 2019). Each of the three
 //! makes `A` a nonsingular H-matrix.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// How dominant the diagonal is, strongest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum DominanceKind {
     Strict,
@@ -23,7 +25,7 @@ pub enum DominanceKind {
 }
 
 /// Dominance over all rows, or over all columns.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Dominance {
     pub kind: DominanceKind,
     /// Smallest `g_i = |a_ii| − Σ_{j≠i} |a_ij|`. When positive and taken over rows, every `x` has
@@ -40,12 +42,11 @@ pub struct Dominance {
     pub violated_lines: usize,
     /// Lines that rounding explains: their stored numbers leave a gap, above 0 or below, which counts as 0.
     pub rounding_lines: usize,
-    #[schema(required)]
     pub first_violation: Option<Violation>,
 }
 
 /// A line whose diagonal is smaller than what else it holds.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Violation {
     pub line: usize,
     pub diagonal: f64,

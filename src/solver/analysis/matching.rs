@@ -4,8 +4,8 @@
 //! Hopcroft and Karp, SIAM J. Comput. 1973, started from the diagonal: O(nnz √n) at worst, one look at
 //! the diagonal for most systems, and stopped at a multiple of nnz.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::sparse::system::Rows;
 
@@ -14,7 +14,7 @@ const EFFORT_PER_ENTRY: usize = 50;
 const NONE: u32 = u32::MAX;
 
 /// How many rows can be matched with columns.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum StructuralRank {
     Full,

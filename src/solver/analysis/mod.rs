@@ -19,8 +19,8 @@ pub use dominance::{Dominance, DominanceKind, Violation};
 pub use matching::StructuralRank;
 pub use prospects::{Prospect, Verdict};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::sparse::system::{LinearSystem, Rows};
 use crate::types::options::MethodName;
@@ -34,7 +34,7 @@ use pass::Columns;
 pub const SYMMETRY_ROUNDING: f64 = 1e-12;
 
 /// What reading the rows and columns of `A` (n by n) found.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Analysis {
     pub order: usize,
     /// Stored entries, explicit zeros included.
@@ -61,7 +61,6 @@ pub struct Analysis {
     pub definiteness: Definiteness,
     /// Why `A` is an H-matrix (so nonsingular, with convergent Jacobi and Gauss-Seidel), where that is
     /// proven.
-    #[schema(required)]
     pub h_matrix: Option<HMatrixProof>,
     /// Proven to be a nonsingular M-matrix: an H-matrix with positive diagonal and no positive entry
     /// beside it, so `A⁻¹ ≥ 0`.
@@ -71,7 +70,7 @@ pub struct Analysis {
 }
 
 /// Is `A = Aᵀ`?
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Symmetry {
     /// `(i, j)` is stored exactly where `(j, i)` is.
     pub pattern: bool,
@@ -81,7 +80,6 @@ pub struct Symmetry {
     /// `√|a_ii a_jj|`, it is told so.
     pub relative_difference_max: f64,
     /// The first entry in row order that differs from its mirror.
-    #[schema(required)]
     pub first_asymmetry: Option<Asymmetry>,
 }
 
@@ -93,7 +91,7 @@ impl Symmetry {
 }
 
 /// `a(row, col) = value` while `a(col, row) = mirrored`; 0 where nothing is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Asymmetry {
     pub row: usize,
     pub col: usize,
@@ -102,30 +100,27 @@ pub struct Asymmetry {
 }
 
 /// The diagonal of `A`. A missing entry is a zero.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Diagonal {
     pub zeros: usize,
-    #[schema(required)]
     pub first_zero: Option<usize>,
     pub negatives: usize,
-    #[schema(required)]
     pub first_negative: Option<usize>,
     pub smallest: f64,
     pub largest: f64,
 }
 
 /// The signs beside the diagonal.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Signs {
     /// No positive entry beside the diagonal.
     pub z_matrix: bool,
     pub positive_off_diagonals: usize,
-    #[schema(required)]
     pub first_positive: Option<Entry>,
 }
 
 /// One entry of the matrix.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Entry {
     pub row: usize,
     pub col: usize,
@@ -133,14 +128,14 @@ pub struct Entry {
 }
 
 /// Largest `i − j` (lower) and `j − i` (upper) of a stored entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Bandwidth {
     pub lower: usize,
     pub upper: usize,
 }
 
 /// Connected components of the graph in which a nonzero `a_ij` joins `i` and `j`: independent systems.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Components {
     pub count: usize,
     /// Unknowns in the largest.
@@ -148,19 +143,17 @@ pub struct Components {
 }
 
 /// What the places of the nonzeros alone decide.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Structure {
     pub empty_rows: usize,
-    #[schema(required)]
     pub first_empty_row: Option<usize>,
     pub empty_columns: usize,
-    #[schema(required)]
     pub first_empty_column: Option<usize>,
     pub rank: StructuralRank,
 }
 
 /// A sufficient condition that was met. Each makes the comparison matrix a nonsingular M-matrix.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HMatrixProof {
     StrictRows,

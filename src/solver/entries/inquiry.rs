@@ -2,8 +2,8 @@
 //! solve of the whole system elsewhere and where pushes do not get there in their budget. Owns that choice;
 //! the solve and its bounds stand in `solved`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::analysis::Analysis;
 use crate::bounds::Witness;
@@ -34,9 +34,8 @@ pub struct InquiryOptions {
 }
 
 /// What is known of an error.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[schema(as = EntryBoundKind)]
 pub enum BoundKind {
     /// Every rounding is counted: it cannot fail.
     Proven,
@@ -70,7 +69,7 @@ impl BoundKind {
 }
 
 /// A way to an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EntryMethod {
     /// What is known already suffices.

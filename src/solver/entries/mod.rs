@@ -22,8 +22,8 @@ pub use inquiry::{
 pub use push::PushSpace;
 pub use source::{EntrySource, Known, Stored};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::bounds::witness::Witness;
 
@@ -62,7 +62,7 @@ pub struct EntryEstimate {
 }
 
 /// How an estimate ended. The bound is true in every case.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EntryEnd {
     /// The bound is at most the accuracy asked for.

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::direct::updatable::PathRefusal;
 use crate::types::options::MethodName;
@@ -12,7 +12,7 @@ use crate::types::update::EditFault;
 
 /// Who works changes into `x`. All share `(x, r)`, so changing costs nothing.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum EngineName {

@@ -1,8 +1,8 @@
 //! How good an `x` is, in every answer the same: what is known of its error, how many digits can be trusted, and what
 //! the matrix leaves open.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::types::undetermined::Undetermined;
 
@@ -11,22 +11,17 @@ const NO_DIGIT: f64 = 0.5;
 const THREE_DIGITS: f64 = 1e-3;
 
 /// What is known of an `x` beside its residual.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Accuracy {
     /// Of `x* − x`, where `x*` is exact for the numbers as they are stored.
     pub error_bound: StatedBound,
     /// Present where fewer than three digits of `x` are certain: for people.
-    #[schema(value_type = String, nullable = false)]
     pub certainty: Option<String>,
     /// Whether rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(required = false)]
     pub rounding_limited: bool,
     /// Present where the matrix is singular: what may be added to `x`, or why nothing solves the system.
-    #[schema(required = false)]
     pub undetermined: Vec<Undetermined>,
     /// Present where there are more such parts than are listed: how many.
-    #[schema(required = false)]
     pub undetermined_more: usize,
 }
 
@@ -59,7 +54,9 @@ impl Accuracy {
 }
 
 /// How much a bound is worth.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum BoundKind {
     /// A theorem, rounding included.
@@ -81,14 +78,12 @@ impl BoundKind {
 }
 
 /// A bound of `‖x* − x‖∞`, or of one entry of it.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct StatedBound {
     pub kind: BoundKind,
     /// Infinite where the kind is `None`.
-    #[schema(required = false)]
     pub absolute: f64,
     /// Against `‖x*‖∞` or the entry of `x*`; none where that may be 0.
-    #[schema(required)]
     pub relative: Option<f64>,
 }
 

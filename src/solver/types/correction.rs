@@ -1,8 +1,8 @@
 //! What can be done about a solve that has gone astray, and what was done. When it is done is decided by
 //! the caller (`policy::correcting`).
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::types::options::{MethodName, PreconditionerName};
 
@@ -10,7 +10,9 @@ use crate::types::options::{MethodName, PreconditionerName};
 pub const DAMPING: f64 = 0.8;
 
 /// A way to bring a solve back, the mildest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Correction {
     /// The residual is measured afresh, and the method goes on from it with what it has set up.

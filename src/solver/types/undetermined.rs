@@ -3,8 +3,8 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// Unknowns that are named in a sentence; of more the number is told.
 const NAMED_MAX: usize = 5;
@@ -13,7 +13,7 @@ const NAMED_MAX: usize = 5;
 pub const LISTED_MAX: usize = 100;
 
 /// Unknowns that `A` does not determine.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Undetermined {
     /// What may be added to them.
     pub freedom: Freedom,
@@ -30,7 +30,7 @@ pub struct Undetermined {
 }
 
 /// What may be added to unknowns without any row noticing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Freedom {
     /// The same constant to all: their rows add up to 0.

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use jsonschema::Validator;
 use serde_json::{Value, json};
-use weir::http::openapi::DOCUMENT;
+use weir::http::router::DOCUMENT;
 
 /// The text of a body that is being read.
 pub struct Reading {

@@ -1,7 +1,7 @@
 //! The server's description of itself: the OpenAPI document, its examples and its page.
 
 use serde_json::{Value, json};
-use weir::http::openapi::DOCUMENT;
+use weir::http::router::DOCUMENT;
 use weir::protocol::problem::ProblemKind;
 
 use crate::http::browser::browse;

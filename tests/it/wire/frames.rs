@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use weir::http::openapi::DOCUMENT;
+use weir::http::router::DOCUMENT;
 use weir::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
 use weir::policy::correcting::{Cause, DriftKind};
 use weir::policy::verification::{Claim, Verdict};
 use weir::protocol::announcement::Announcement;
 use weir::protocol::certification::SwarmConsensus;
 use weir::protocol::frame::{
-    ConvergenceSignal, CorrectionMade, CostsAccepted, DurabilityChanged, End, EndReason,
-    EngineUpdate, Frame, FrameBody, Gap, Heartbeat, IterationUpdate, LastCheck, LiveUpdate,
-    MethodChanged, Performance, Prepared, Restored, SessionOpened, SettledVersion, Solution,
-    StreamError, XPartial,
+    ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionCause, CorrectionEffect,
+    CorrectionMade, CostsAccepted, DurabilityChanged, End, EndReason, EngineUpdate, Frame,
+    FrameBody, Gap, Heartbeat, IterationUpdate, LastCheck, LiveUpdate, MethodChanged, Performance,
+    Prepared, Restored, SessionOpened, SettledVersion, Solution, StreamError, XPartial,
 };
 use weir::protocol::frame_text::{FrameText, shared_text};
 use weir::protocol::ndjson;
@@ -125,16 +125,11 @@ pub fn verification_result() -> VerificationResult {
         let (size, rhs, norm, entries) = (1.0, 1.0, 1.0, 5);
         Probed { row, residual, size, rhs, norm, entries, is_tracked, is_intact: true }
     };
+    let verdict = Verdict::of(&claim, &[vec![3, 8], vec![5]], seen);
     VerificationResult {
-        probe_id: ProbeId(0x1234),
-        checked_version: SystemVersion(40),
-        iteration: 39,
-        claim,
-        verdict: Verdict::of(&claim, &[vec![3, 8], vec![5]], seen),
-        exhaustive: false,
-        escalated: false,
         correction_applied: true,
         verification_time_ms: 0.25,
+        ..VerificationResult::new(ProbeId(0x1234), SystemVersion(40), 39, &claim, verdict)
     }
 }
 
@@ -167,23 +162,28 @@ fn bodies() -> Vec<FrameBody> {
         }),
         FrameBody::Correction(Box::new(CorrectionMade {
             iteration: 44,
-            cause: Cause::Drift(DriftKind::Trend),
-            severity: Some(0.13),
+            cause: CorrectionCause { kind: Cause::Drift(DriftKind::Trend), severity: Some(0.13) },
             action: Correction::Damp,
-            method: MethodName::Jacobi,
-            preconditioner: PreconditionerName::None,
-            damping: Some(0.8),
-            believed_norm: Some(2e-3),
-            residual_norm: Some(1e-3),
-            repaired_rows: 0,
+            effect: CorrectionEffect {
+                method: MethodName::Jacobi,
+                preconditioner: PreconditionerName::None,
+                damping: Some(0.8),
+                believed_residual_norm: Some(2e-3),
+                residual_norm: Some(1e-3),
+                repaired_rows: 0,
+            },
         })),
         FrameBody::ConvergenceSignal(ConvergenceSignal {
-            swarm_agreement: None,
-            swarm_consensus: None,
-            residual_threshold: 1e-8,
-            consecutive_iterations: 10,
-            residual_norm: 5.2e-9,
-            iterations_below_threshold: 12,
+            criteria: ConvergenceCriteria {
+                residual_threshold: 1e-8,
+                consecutive_iterations: 10,
+                swarm_agreement: None,
+            },
+            current_state: ConvergenceState {
+                residual_norm: 5.2e-9,
+                iterations_below_threshold: 12,
+                swarm_consensus: None,
+            },
             converged: true,
             settled_version: Some(SystemVersion(41)),
             skipped: 0,
@@ -195,6 +195,7 @@ fn bodies() -> Vec<FrameBody> {
             residual_norm: 5.2e-9,
             relative_residual: 2.3e-9,
             converged: true,
+            unknowns: 4,
             x: Arc::new(vec![0.08333333333333333, 0.6666666666666666, -0.0, 1e300]),
         }),
         FrameBody::Snapshot(Solution {
@@ -203,14 +204,17 @@ fn bodies() -> Vec<FrameBody> {
             residual_norm: 0.5,
             relative_residual: 0.25,
             converged: false,
+            unknowns: 0,
             x: Arc::new(vec![]),
         }),
         FrameBody::Heartbeat(Heartbeat { iteration: 55, uptime_ms: 15_000, outdated_ms: None }),
-        FrameBody::Error(StreamError {
-            kind: ProblemKind::Internal,
-            detail: "a worker failed".into(),
-            way_out: Some("send it again".into()),
-        }),
+        FrameBody::Error {
+            problem: StreamError {
+                kind: ProblemKind::Internal,
+                detail: "a worker failed".into(),
+                way_out: Some("send it again".into()),
+            },
+        },
         FrameBody::End(End {
             reason: EndReason::Converged,
             detail: "residual norm 5.2e-9 meets the tolerance".into(),
@@ -249,7 +253,8 @@ fn unusual_bodies() -> Vec<FrameBody> {
         residual_norm: f64::INFINITY,
         relative_residual: f64::INFINITY,
         converged: false,
-        accuracy: Some(accuracy),
+        unknowns: 2,
+        accuracy: Some(accuracy.into()),
         x: Arc::new(vec![1.0, 2.0]),
     };
     vec![
@@ -274,23 +279,28 @@ fn unusual_bodies() -> Vec<FrameBody> {
         })),
         FrameBody::Correction(Box::new(CorrectionMade {
             iteration: 44,
-            cause: Cause::Divergence,
-            severity: None,
+            cause: CorrectionCause { kind: Cause::Divergence, severity: None },
             action: Correction::OtherMethod,
-            method: MethodName::Gmres,
-            preconditioner: PreconditionerName::Ilu,
-            damping: None,
-            believed_norm: None,
-            residual_norm: Some(f64::INFINITY),
-            repaired_rows: 0,
+            effect: CorrectionEffect {
+                method: MethodName::Gmres,
+                preconditioner: PreconditionerName::Ilu,
+                damping: None,
+                believed_residual_norm: None,
+                residual_norm: Some(f64::INFINITY),
+                repaired_rows: 0,
+            },
         })),
         FrameBody::ConvergenceSignal(ConvergenceSignal {
-            residual_threshold: f64::INFINITY,
-            consecutive_iterations: 10,
-            swarm_agreement: Some(0.75),
-            residual_norm: f64::INFINITY,
-            iterations_below_threshold: 0,
-            swarm_consensus: Some(0.5),
+            criteria: ConvergenceCriteria {
+                residual_threshold: f64::INFINITY,
+                consecutive_iterations: 10,
+                swarm_agreement: Some(0.75),
+            },
+            current_state: ConvergenceState {
+                residual_norm: f64::INFINITY,
+                iterations_below_threshold: 0,
+                swarm_consensus: Some(0.5),
+            },
             converged: false,
             settled_version: None,
             skipped: 2,
@@ -302,11 +312,13 @@ fn unusual_bodies() -> Vec<FrameBody> {
             detail: Some("the disk is full".into()),
         }),
         FrameBody::Heartbeat(Heartbeat { iteration: 55, uptime_ms: 15, outdated_ms: Some(250) }),
-        FrameBody::Error(StreamError {
-            kind: ProblemKind::Singular,
-            detail: "row 1 is empty".into(),
-            way_out: None,
-        }),
+        FrameBody::Error {
+            problem: StreamError {
+                kind: ProblemKind::Singular,
+                detail: "row 1 is empty".into(),
+                way_out: None,
+            },
+        },
         FrameBody::End(End {
             reason: EndReason::Diverged,
             detail: "the residual overflowed".into(),
@@ -364,6 +376,30 @@ fn without_analysis(line: &str, value: &serde_json::Value) -> String {
 }
 
 #[test]
+fn hand_written_updates_equal_the_derived_form() {
+    let mut compared = 0;
+    for body in all_bodies() {
+        let FrameBody::IterationUpdate(mut update) = body.clone() else { continue };
+        // Only other nodes get this field.
+        update.x_partial.before.clear();
+        let derived = serde_json::to_string(&update).unwrap();
+        let line = String::from_utf8(line(&frame(1, body))).unwrap();
+        let (_envelope, fields) = line.trim_end().split_once(r#""system_version":0,"#).unwrap();
+        assert_eq!(fields, &derived[1..]);
+        compared += 1;
+    }
+    assert_eq!(compared, 3);
+}
+
+#[test]
+fn frames_written_in_chunks_equal_the_whole_line() {
+    for body in all_bodies() {
+        let chunks = pieces(body.clone(), StreamFormat::Ndjson, 1);
+        assert_eq!(chunks.concat(), line(&frame(7, body)));
+    }
+}
+
+#[test]
 fn numbers_on_the_wire_are_the_numbers_sent() {
     let line = line(&frame(1, update(64)));
     let value: serde_json::Value = serde_json::from_slice(&line).unwrap();
@@ -402,6 +438,7 @@ fn solution(entries: u32) -> FrameBody {
         residual_norm: 0.0,
         relative_residual: 0.0,
         converged: true,
+        unknowns: entries,
         x: Arc::new((0..entries).map(|entry| 1.0 / f64::from(entry + 1)).collect()),
     })
 }

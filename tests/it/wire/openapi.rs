@@ -1,7 +1,7 @@
 //! Snapshots of the OpenAPI document as outlines, with one line per parameter, response and field.
 
 use serde_json::Value;
-use weir::http::openapi::DOCUMENT;
+use weir::http::router::DOCUMENT;
 
 #[test]
 fn operations() {

@@ -6,11 +6,15 @@ use weir::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
 use weir::policy::access::Right;
 use weir::policy::durability::Persistence;
 use weir::protocol::certification::{Certification, Said, WitnessAnswer};
-use weir::protocol::costs::{CostAnswer, Receipt, Tally, write_answer, write_answers, write_end};
+use weir::protocol::costs::{
+    CostAcknowledgement, CostAcknowledgements, CostAnswer, Receipt, Tally, write_answer,
+    write_answers, write_end,
+};
 use weir::protocol::entries::{self, AnswerGround, EntriesAnswer, EntriesOptions};
+use weir::protocol::json::to_vec;
 use weir::protocol::problem::{More, Problem, ProblemEntry, ProblemKind};
 use weir::protocol::timestamp::Timestamp;
-use weir::protocol::verification::{self, VerifyAnswer};
+use weir::protocol::verification::VerifyAnswer;
 use weir::protocol::warning::Warning;
 use weir_solver::advanced::entries::{
     Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, SetUp,
@@ -41,7 +45,8 @@ fn problems() {
     };
     let bare_entry = ProblemEntry { expected: None, found: None, held: None, ..entry.clone() };
     let stale = Problem::new(ProblemKind::StaleCosts, "4 errors").with_way_out("read again");
-    let more = Some(Box::new(More::ViolatedPolicies(vec!["key", "address"])));
+    let more = More { violated_policies: vec!["key", "address"], ..More::default() };
+    let more = Some(Box::new(more));
     let problems = [
         Problem { errors: vec![entry, bare_entry], errors_omitted: 2, ..stale },
         Problem::forbidden(Right::Change),
@@ -87,14 +92,38 @@ fn acknowledgements() {
 }
 
 #[test]
+fn hand_written_acknowledgements_equal_the_derived_form() {
+    let (answers, mut array) = (cost_answers(), vec![]);
+    for (receipt, answer) in &answers {
+        let mut line = vec![];
+        write_answer(&mut line, Some(1), receipt, answer);
+        assert_eq!(
+            lines([line]),
+            lines([to_vec(&CostAcknowledgement::new(Some(1), receipt, answer))])
+        );
+    }
+    write_answers(&mut array, &answers);
+    let results =
+        answers.iter().map(|(receipt, answer)| CostAcknowledgement::new(None, receipt, answer));
+    let derived = CostAcknowledgements {
+        r#type: "cost_acknowledgements",
+        tally: Tally { accepted: 2, duplicates: 2, refused: 1 },
+        results: results.collect(),
+    };
+    assert_eq!(lines([array]), lines([to_vec(&derived)]));
+}
+
+#[test]
 fn verification_results() {
     let witness = WitnessAnswer { validator: "a".into(), said: Said::Silent, fetched: false };
     let witnesses = vec![witness];
     let votes =
         Certification { certified: false, signed: 0, quorum: 1, witnesses, certificate: None };
     let document = |certification| {
-        verification::to_json(&VerifyAnswer {
-            session: session(),
+        to_vec(&VerifyAnswer {
+            r#type: VerifyAnswer::TYPE,
+            session_id: session(),
+            system_version: SystemVersion(40),
             timestamp: Timestamp::default(),
             result: verification_result(),
             certification,

@@ -11,7 +11,7 @@
 //! What needs no key is served in any case.
 
 use serde_json::{Value, json};
-use weir::http::openapi::DOCUMENT;
+use weir::http::router::DOCUMENT;
 
 use crate::http::access::{Guarded, Key, UNLIMITED, code_of};
 use crate::http::openid_provider::{Algorithm, OpenIdProvider, Signature, TokenRequest};

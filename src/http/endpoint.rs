@@ -1,0 +1,20 @@
+//! The definition of an HTTP endpoint.
+
+use actix_web::Route;
+use actix_web::http::Method;
+
+use crate::http::access::AccessRule;
+use crate::http::openapi::Operation;
+
+/// One method on one path. Define it as a constant beside its handler, and list it in `router.rs`.
+pub struct Endpoint {
+    pub method: Method,
+    /// In the syntax that actix and OpenAPI share: `/api/v1/sessions/{id}`.
+    pub path: &'static str,
+    /// Enforced by [`Access`](crate::http::access::Access), and published as the operation's `security`.
+    pub access: AccessRule,
+    /// Attaches the handler: `|route| route.to(handler)`.
+    pub handler: fn(Route) -> Route,
+    /// Describes the endpoint. Path parameters, security and the problems of every request are already there.
+    pub operation: fn(Operation<'_>) -> Operation<'_>,
+}

@@ -1,0 +1,128 @@
+//! The list of all endpoints, from which both the routes and the OpenAPI document are built. Any other path gets 404,
+//! and any other method 405 with `Allow`.
+
+use std::sync::LazyLock;
+
+use actix_web::http::Method;
+use actix_web::web::{self, Data, ServiceConfig};
+use actix_web::{HttpRequest, HttpResponse, ResponseError};
+use serde_json::{Value, json};
+
+use crate::http::access::{AccessRule, AccessRules, Door};
+use crate::http::api::{
+    agents, certificate, costs, entries, examples, health, listen, pages, picture, sessions,
+    solution, solve_stream, swarm, verify,
+};
+use crate::http::endpoint::Endpoint;
+use crate::http::error::{HttpProblem, method_not_allowed};
+use crate::http::openapi::{self, Operation, Tag};
+use crate::http::transport::text_body::in_pieces;
+use crate::http::websocket;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::schema::Components;
+
+/// Paths are matched in this order, so the most frequent requests come first. The API page keeps the order within a tag.
+static ENDPOINTS: &[Endpoint] = &[
+    costs::CHANGE_COSTS,
+    solution::GET_SOLUTION,
+    listen::LISTEN,
+    sessions::GET_SESSION,
+    solve_stream::SOLVE,
+    sessions::CREATE_SESSION,
+    websocket::OPEN_SOCKET,
+    websocket::UPGRADE_TO_SOCKET,
+    certificate::GET_CERTIFICATE,
+    sessions::GET_STATUS,
+    sessions::GET_RESIDUALS,
+    picture::GET_PICTURE,
+    sessions::CREATE_LINK,
+    sessions::DELETE_SESSION,
+    sessions::GET_OVERVIEW,
+    swarm::GET_SWARM,
+    costs::CHANGE_COSTS_ANYWHERE,
+    agents::JOIN_SWARM,
+    agents::LIST_AGENTS,
+    agents::REMOVE_AGENT,
+    entries::GET_ENTRIES,
+    verify::VERIFY,
+    health::IS_LIVE,
+    health::IS_READY,
+    health::GET_HEALTH,
+    health::HEAD_HEALTH,
+    GET_DESCRIPTION,
+    pages::GET_DOCS,
+    pages::GET_START_PAGE,
+    pages::HEAD_START_PAGE,
+    examples::GET_EXAMPLE,
+    pages::GET_PROBLEM,
+];
+
+/// Registers all endpoints.
+pub(super) fn register(config: &mut ServiceConfig) {
+    let mut paths = vec![];
+    for Endpoint { path, .. } in ENDPOINTS {
+        if !paths.contains(path) {
+            paths.push(path);
+            config.service(resource(path));
+        }
+    }
+    config.default_service(web::to(not_found));
+    // Without this, actix itself would respond to an invalid path segment.
+    config.app_data(web::PathConfig::default().error_handler(|error, _| {
+        HttpProblem::from(Problem::new(ProblemKind::NotFound, error.to_string())).into()
+    }));
+}
+
+fn resource(path: &str) -> actix_web::Resource {
+    let endpoints = || ENDPOINTS.iter().filter(|endpoint| endpoint.path == path);
+    let allowed = Vec::from_iter(endpoints().map(|it| it.method.as_str())).join(", ");
+    let refuse = move || std::future::ready(method_not_allowed(&allowed));
+    let rules = AccessRules(endpoints().map(|it| (it.method.clone(), it.access)).collect());
+    let routes = endpoints().map(|it| (it.handler)(web::method(it.method.clone())));
+    let resource = web::resource(path).app_data(rules).default_service(web::to(refuse));
+    routes.fold(resource, actix_web::Resource::route)
+}
+
+async fn not_found(request: HttpRequest) -> HttpResponse {
+    let path: String = request.path().chars().take(100).collect();
+    let problem = Problem::new(ProblemKind::NotFound, format!("there is nothing at `{path}`"));
+    HttpProblem::from(problem.with_way_out("`GET /` lists what there is")).error_response()
+}
+
+/// The OpenAPI document of a server that requires authentication.
+pub static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
+    let (mut paths, mut components) = (json!({}), Components::default());
+    for (position, Endpoint { method, path, access, operation, .. }) in ENDPOINTS.iter().enumerate()
+    {
+        let operation = operation(Operation::new(method, path, *access, &mut components));
+        // The fields of a JSON object have no order.
+        let operation = operation.extension("x-position", position.into());
+        paths[path][method.as_str().to_ascii_lowercase()] = operation.into_json();
+    }
+    openapi::document(paths, components)
+});
+
+const GET_DESCRIPTION: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/openapi.json",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(description),
+    operation: |operation| {
+        operation
+            .named("getDescription", Tag::Server, "This description")
+            .description("OpenAPI 3.1, for programs.")
+            .response(200, "The description")
+            .content(200, "application/json", json!({ "type": "object" }))
+    },
+};
+
+async fn description(door: Data<Door>) -> HttpResponse {
+    static GUARDED: LazyLock<String> = LazyLock::new(|| DOCUMENT.to_string());
+    static OPEN: LazyLock<String> =
+        LazyLock::new(|| openapi::without_security(DOCUMENT.clone()).to_string());
+    let text = if door.is_open() { &OPEN } else { &GUARDED };
+    HttpResponse::Ok()
+        .content_type("application/json")
+        .insert_header(("cache-control", "no-cache"))
+        .body(in_pieces(text))
+}

@@ -1,0 +1,41 @@
+//! Functions for serde's field attributes.
+
+use serde::{Serialize, Serializer};
+
+/// For `skip_serializing_if`: omits a field that is 0 or `false`.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// For `serialize_with` on a float that can overflow, such as a norm. JSON gets the nearest finite number where
+/// serde_json would write `null`. Binary formats get the value itself.
+pub fn finite<S: Serializer>(value: &impl Floats, serializer: S) -> Result<S::Ok, S::Error> {
+    match serializer.is_human_readable() {
+        true => value.clamped().serialize(serializer),
+        false => value.serialize(serializer),
+    }
+}
+
+/// A float, or a container of floats.
+pub trait Floats: Serialize {
+    /// Replaces infinities by the nearest finite number, and NaN by the largest.
+    fn clamped(&self) -> Self;
+}
+
+impl Floats for f64 {
+    fn clamped(&self) -> Self {
+        if self.is_nan() { f64::MAX } else { self.clamp(f64::MIN, f64::MAX) }
+    }
+}
+
+impl Floats for Option<f64> {
+    fn clamped(&self) -> Self {
+        self.as_ref().map(f64::clamped)
+    }
+}
+
+impl Floats for Vec<f64> {
+    fn clamped(&self) -> Self {
+        self.iter().map(f64::clamped).collect()
+    }
+}

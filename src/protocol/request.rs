@@ -1,0 +1,17 @@
+//! The request bodies as types, from which their JSON Schemas are derived.
+//!
+//! No request is deserialized into these types. The hand-written readers (`solve`, `costs`, `entries` and others)
+//! report several errors at once and fill arrays directly. The tests here check that both know the same fields.
+//! A schema accepts everything that its reader accepts.
+
+mod costs;
+mod queries;
+mod socket;
+mod solve;
+#[cfg(test)]
+mod tests;
+
+pub use costs::{CostReport, CostRequest, CostUpdate, JoinRequest};
+pub use queries::{EntriesRequest, EntriesUpload, VerifyRequest};
+pub use socket::SocketRequest;
+pub use solve::{Options, SolveRequest, SystemUpload};

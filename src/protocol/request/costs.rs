@@ -1,0 +1,156 @@
+//! Cost updates, and the requests of agents.
+
+use schemars::JsonSchema;
+use serde_json::{Value, json};
+
+use crate::ids::{FeedName, SessionId};
+use crate::protocol::costs::report::MILLISECONDS_MAX;
+use crate::protocol::costs::{EDITS_MAX, NAME_BYTES_MAX, UPDATES_MAX};
+use crate::protocol::keys::{Hex, Signature};
+
+/// One update or report, or an array of them.
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+pub enum CostRequest {
+    Update(CostUpdate),
+    Report(CostReport),
+    /// Independent updates: each gets its own acknowledgement.
+    Array(#[schemars(length(max = UPDATES_MAX))] Vec<CostItem>),
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum CostItem {
+    Update(CostUpdate),
+    Report(CostReport),
+}
+
+/// A change of `b` or `A` in a live session. It is applied atomically.
+#[derive(JsonSchema)]
+#[schemars(example = Self::example())]
+#[schemars(extend("anyOf" = [
+    { "required": ["delta_costs"] }, { "required": ["rhs_updates"] }, { "required": ["matrix_updates"] },
+]))]
+pub struct CostUpdate {
+    #[schemars(extend("enum" = ["cost_update", null]))]
+    pub r#type: Option<String>,
+    /// Needed if the URL does not name the session.
+    pub session_id: Option<SessionId>,
+    /// Instead of a session: all sessions that follow this feed.
+    pub feed: Option<FeedName>,
+    /// When the update was sent: RFC 3339, or milliseconds. With an `update_id`, it identifies a duplicate however late
+    /// that arrives.
+    pub timestamp: Option<Time>,
+    /// Values to add to entries of `b`. They are applied first.
+    pub delta_costs: Option<SparseVector>,
+    /// New values for entries of `b`.
+    #[schemars(length(max = EDITS_MAX))]
+    pub rhs_updates: Option<Vec<RhsUpdate>>,
+    /// New values for entries of `A`, stored or not; 0 deletes an entry.
+    #[schemars(length(max = EDITS_MAX))]
+    pub matrix_updates: Option<Vec<MatrixUpdate>>,
+    /// The sender. Each of its `sequence` numbers is applied once.
+    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    pub source_node: Option<String>,
+    pub sequence: Option<u64>,
+    /// An idempotency key, instead of a `sequence`.
+    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    pub update_id: Option<String>,
+    pub propagation_depth: Option<u32>,
+    #[schemars(range(min = 0, max = 1))]
+    pub computation_confidence: Option<f64>,
+}
+
+impl CostUpdate {
+    /// Returns an update of both `b` and `A`.
+    pub fn example() -> Value {
+        json!({
+            "delta_costs": { "indices": [0, 2], "values": [0.01, -0.003] },
+            "matrix_updates": [{ "row": 0, "col": 1, "old_value": -1, "new_value": -1.01 }],
+            "source_node": "meter-7",
+            "sequence": 1,
+        })
+    }
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum Time {
+    Text(String),
+    Milliseconds(f64),
+}
+
+/// Indices into `b`, and one value for each.
+#[derive(JsonSchema)]
+pub struct SparseVector {
+    pub indices: Vec<u32>,
+    pub values: Vec<f64>,
+}
+
+/// Sets one entry of `b`.
+#[derive(JsonSchema)]
+pub struct RhsUpdate {
+    pub index: u32,
+    /// The expected current value. The update is rejected if it differs.
+    pub old_value: Option<f64>,
+    pub new_value: f64,
+}
+
+/// Sets one entry of `A`.
+#[derive(JsonSchema)]
+pub struct MatrixUpdate {
+    pub row: u32,
+    pub col: u32,
+    /// The expected current value. The update is rejected if it differs.
+    pub old_value: Option<f64>,
+    pub new_value: f64,
+}
+
+/// An agent's current values for entries of `b`. The session merges the values of all agents.
+#[derive(JsonSchema)]
+#[schemars(extend("anyOf" = [{ "required": ["local_costs"] }, { "required": ["withdraw"] }]))]
+pub struct CostReport {
+    #[schemars(extend("const" = "cost_report"))]
+    pub r#type: String,
+    /// Needed if the URL does not name the session.
+    pub session_id: Option<SessionId>,
+    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    pub node_id: String,
+    /// Milliseconds since 1970, or RFC 3339. A report that is older than the agent's latest is rejected.
+    #[schemars(extend("minimum" = 0, "maximum" = MILLISECONDS_MAX))]
+    pub timestamp: Option<Time>,
+    /// Distinct entries of `b`, and the agent's values for them.
+    pub local_costs: Option<SparseVector>,
+    /// Withdraws all earlier values of the agent.
+    pub withdraw: Option<bool>,
+    /// The weight of the report; 1 by default.
+    #[schemars(range(min = 0, max = 1))]
+    pub computation_confidence: Option<f64>,
+    /// Accepted, but not used.
+    pub network_latency: Option<f64>,
+    /// Ed25519. Required by a server with a fixed list of agents.
+    pub signature: Option<Signature>,
+}
+
+/// Registers an agent.
+#[derive(JsonSchema)]
+#[schemars(example = Self::example())]
+pub struct JoinRequest {
+    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    pub node_id: String,
+    /// Ed25519.
+    pub public_key: Hex<32>,
+    /// Validated, but not used.
+    pub roles: Option<Vec<String>>,
+    /// Validated, but not used.
+    #[schemars(range(min = 0))]
+    pub capacity: Option<f64>,
+}
+
+impl JoinRequest {
+    /// Returns a request with a valid key.
+    pub fn example() -> Value {
+        let key = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";
+        json!({ "node_id": "meter-7", "public_key": key })
+    }
+}

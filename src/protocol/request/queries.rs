@@ -1,0 +1,128 @@
+//! Requests for single entries of a solution, and for checks of a state.
+
+use schemars::JsonSchema;
+use serde_json::{Value, json};
+
+use crate::ids::SessionId;
+use crate::policy::verification::{PROBES, PROBES_MAX};
+use crate::protocol::certificate::NONCE_MAX;
+use crate::protocol::certification::{DEADLINE, DEADLINE_MAX};
+use crate::protocol::entries::{self, ENTRIES_MAX, TIME_BUDGET_MAX};
+use crate::protocol::request::solve::{Matrix, Vector};
+use crate::protocol::schema::non_null;
+use crate::protocol::verification::ROWS_MAX;
+
+/// A system or the ID of a live session, and the entries of its solution to compute.
+#[derive(JsonSchema)]
+#[schemars(example = Self::example())]
+#[schemars(extend("anyOf" = [{ "required": ["entries"] }, { "required": ["options"] }]))]
+pub struct EntriesRequest {
+    pub session_id: Option<SessionId>,
+    #[schemars(transform = non_null)]
+    pub matrix: Option<Matrix>,
+    #[schemars(transform = non_null)]
+    pub vector: Option<Vector>,
+    #[schemars(flatten)]
+    pub top_level: EntriesOptions,
+    pub options: Option<EntriesOptions>,
+}
+
+impl EntriesRequest {
+    /// Returns a request for the middle entry of a small system.
+    pub fn example() -> Value {
+        let matrix = json!([[4, -1, 0], [-1, 4, -1], [0, -1, 4]]);
+        json!({ "matrix": matrix, "vector": [1, 2, 3], "entries": [1], "accuracy": 1e-6 })
+    }
+}
+
+/// A system as uploaded files, and the entries of its solution to compute.
+#[derive(JsonSchema)]
+pub struct EntriesUpload {
+    #[schemars(extend("contentMediaType" = "text/x-matrix-market"))]
+    pub matrix: String,
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
+    pub vector: Option<String>,
+    pub options: EntriesOptions,
+}
+
+/// Which entries to compute, how accurately, and within which budget.
+#[derive(JsonSchema)]
+pub struct EntriesOptions {
+    /// Indices of unknowns, from 0.
+    #[schemars(transform = non_null, length(min = 1, max = ENTRIES_MAX))]
+    pub entries: Option<Vec<u32>>,
+    /// The largest acceptable error bound, relative to the entry or absolute. A number alone is relative.
+    #[schemars(extend("default" = 1e-3))]
+    pub accuracy: Option<Accuracy>,
+    /// The probability with which a bound must hold. Without it, bounds are proven where possible.
+    #[schemars(range(min = 0.5), extend("exclusiveMaximum" = 1))]
+    pub confidence: Option<f64>,
+    /// Seeds the random walks that `confidence` allows.
+    #[schemars(extend("default" = defaults().inquiry.seed))]
+    pub seed: Option<u64>,
+    /// Limit on the number of matrix entries read.
+    #[schemars(range(min = 1), extend("default" = defaults().inquiry.entries_max))]
+    pub touched_entries_max: Option<u64>,
+    /// Time limit. The response has what is known by then.
+    #[schemars(range(min = 1, max = TIME_BUDGET_MAX.as_millis() as u64))]
+    #[schemars(extend("default" = defaults().time_budget.as_millis() as u64))]
+    pub time_budget_ms: Option<u64>,
+    /// Memory limit for factors and vectors.
+    #[schemars(range(min = 1), extend("default" = defaults().inquiry.memory_bytes_max))]
+    pub memory_bytes_max: Option<u64>,
+}
+
+fn defaults() -> entries::EntriesOptions {
+    entries::EntriesOptions::default()
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline, deny_unknown_fields)]
+pub enum Accuracy {
+    Number(Fraction),
+    Relative {
+        relative: Fraction,
+    },
+    Absolute {
+        #[schemars(extend("exclusiveMinimum" = 0))]
+        absolute: f64,
+    },
+}
+
+#[derive(JsonSchema)]
+#[schemars(inline, extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 1))]
+pub struct Fraction(pub f64);
+
+/// The rows of a session's residual to recompute: a random sample, `rows`, or all of them.
+#[derive(JsonSchema)]
+#[schemars(example = Self::example())]
+pub struct VerifyRequest {
+    pub session_id: SessionId,
+    /// Number of random probes, each of up to 100 rows.
+    #[schemars(range(min = 1, max = PROBES_MAX), extend("default" = PROBES))]
+    pub probe_count: Option<u32>,
+    #[schemars(length(min = 1, max = ROWS_MAX))]
+    pub rows: Option<Vec<u32>>,
+    #[schemars(extend("default" = false))]
+    pub exhaustive: Option<bool>,
+    /// Also have the validators certify the next solved state.
+    #[schemars(extend("default" = false))]
+    pub certificate: Option<bool>,
+    /// The validators sign it too, which proves that the certificate is new.
+    #[schemars(length(max = NONCE_MAX))]
+    pub nonce: Option<String>,
+    /// How long to wait for a solved state and for all validators.
+    #[schemars(range(min = 1, max = DEADLINE_MAX.as_millis() as u64))]
+    #[schemars(extend("default" = DEADLINE.as_millis() as u64))]
+    pub wait_ms: Option<u64>,
+    /// Whether the certificate includes its `x`.
+    #[schemars(extend("default" = false))]
+    pub include_solution: Option<bool>,
+}
+
+impl VerifyRequest {
+    /// Returns a request for a random sample.
+    pub fn example() -> Value {
+        json!({ "session_id": "6f9f1c9e-5b0a-4c7e-8f57-0c9d7a1b2c3d", "probe_count": 20 })
+    }
+}

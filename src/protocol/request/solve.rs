@@ -1,0 +1,222 @@
+//! A linear system and the options for solving it.
+
+use schemars::JsonSchema;
+use serde_json::{Value, json};
+use weir_solver::{MethodName, PreconditionerName, Sweep};
+
+use crate::ids::FeedName;
+use crate::policy::cost_merge::CostAggregation;
+use crate::policy::verification::INTERVAL;
+use crate::protocol::feeds::FOLLOWED_MAX;
+use crate::protocol::options::RequestOptions;
+use crate::protocol::schema::non_null;
+use crate::protocol::stream_options::{FLUSH_INTERVAL_MAX, TIME_BUDGET_MAX};
+
+/// A linear system `A x = b`, and how to solve it.
+#[derive(JsonSchema)]
+#[schemars(example = Self::example())]
+pub struct SolveRequest {
+    #[schemars(transform = non_null, extend("const" = "solve_request"))]
+    pub r#type: Option<String>,
+    pub matrix: Matrix,
+    pub vector: Vector,
+    pub method: Option<MethodName>,
+    pub options: Option<Options>,
+    pub initial_guess: Option<Vector>,
+}
+
+impl SolveRequest {
+    /// Returns a request whose solution is `[2.5, 4, 3.5]`.
+    pub fn example() -> Value {
+        let options = json!({ "tolerance": 1e-8 });
+        json!({ "matrix": Matrix::example(), "vector": [1, 2, 3], "method": "hybrid", "options": options })
+    }
+}
+
+/// A linear system as uploaded files.
+#[derive(JsonSchema)]
+pub struct SystemUpload {
+    /// A Matrix Market or Harwell-Boeing file, optionally compressed with gzip.
+    #[schemars(extend("contentMediaType" = "text/x-matrix-market"))]
+    pub matrix: String,
+    /// The right-hand side: Matrix Market, or one number per line.
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
+    pub vector: Option<String>,
+    #[schemars(transform = non_null)]
+    pub options: Option<Options>,
+}
+
+impl SystemUpload {
+    /// The matrix of [`SolveRequest::example`] as a Matrix Market file.
+    pub const EXAMPLE_MATRIX: &str = "%%MatrixMarket matrix coordinate real symmetric\n3 3 5\n1 1 2\n2 1 -1\n2 2 2\n3 2 -1\n3 3 2\n";
+}
+
+/// One finite number for each row.
+#[derive(JsonSchema)]
+pub struct Vector(pub Vec<f64>);
+
+/// Dense rows, all of one length.
+#[derive(JsonSchema)]
+pub struct DenseRows(#[schemars(length(min = 1))] pub Vec<Vec<f64>>);
+
+/// The square matrix `A`: arrays in CSR, CSC or coordinate form, or dense rows.
+#[derive(JsonSchema)]
+#[schemars(untagged, example = Self::example())]
+pub enum Matrix {
+    Object(Box<MatrixObject>),
+    Rows(DenseRows),
+}
+
+impl Matrix {
+    fn example() -> Value {
+        let data = json!({
+            "values": [2, -1, -1, 2, -1, -1, 2],
+            "row_indices": [0, 1, 0, 1, 2, 1, 2],
+            "col_pointers": [0, 2, 5, 7],
+        });
+        json!({ "rows": 3, "cols": 3, "format": "csc", "data": data })
+    }
+}
+
+/// The arrays of a sparse matrix. Their names determine the format; `format` and `nnz` are checked against them.
+#[derive(JsonSchema)]
+pub struct MatrixObject {
+    #[schemars(transform = non_null)]
+    pub rows: Option<u32>,
+    #[schemars(transform = non_null)]
+    pub cols: Option<u32>,
+    pub nnz: Option<u64>,
+    /// `csr`, `csc`, `coo` or `dense`.
+    pub format: Option<String>,
+    pub data: MatrixData,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum MatrixData {
+    Arrays(MatrixArrays),
+    Flat(Vector),
+    Rows(DenseRows),
+}
+
+/// `values` with `col_indices` and `row_pointers` (CSR), with `row_indices` and `col_pointers` (CSC), with
+/// `row_indices` and `col_indices` (coordinates), or alone (dense). Indices may be in any order; duplicates are summed.
+#[derive(JsonSchema)]
+pub struct MatrixArrays {
+    pub values: MatrixValues,
+    /// The row of each value, from 0.
+    #[schemars(transform = non_null)]
+    pub row_indices: Option<Vec<u32>>,
+    /// The column of each value, from 0.
+    #[schemars(transform = non_null)]
+    pub col_indices: Option<Vec<u32>>,
+    /// Where each row begins in `values`, and where the last one ends.
+    #[schemars(transform = non_null)]
+    pub row_pointers: Option<Vec<u32>>,
+    /// Where each column begins in `values`, and where the last one ends.
+    #[schemars(transform = non_null)]
+    pub col_pointers: Option<Vec<u32>>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum MatrixValues {
+    Flat(Vector),
+    Rows(DenseRows),
+}
+
+/// How to solve a system and what to stream. Unknown fields are ignored, with a warning in the first frame.
+#[derive(JsonSchema)]
+pub struct Options {
+    pub method: Option<MethodName>,
+    /// Chosen automatically by default. `ilu` is ILU(0), or IC(0) with `cg`. `amg` is algebraic multigrid, for heat,
+    /// network and diffusion problems.
+    pub preconditioner: Option<PreconditionerName>,
+    pub sweep: Option<Sweep>,
+    /// Solved when `‖b − A x‖₂` is at most this fraction of `‖b‖₂` and each row is solved by its own scale, or when the
+    /// residual is at the rounding floor.
+    #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 1))]
+    #[schemars(extend("default" = defaults().solve.tolerance))]
+    pub tolerance: Option<f64>,
+    /// Live sessions only: after an update, the residual of each row is at most this fraction of the update's mean
+    /// absolute change, or at the rounding floor. 0 disables this criterion: updates are then cheaper, and those below
+    /// `tolerance` do not move `x`.
+    #[schemars(range(min = 0), extend("exclusiveMaximum" = 1))]
+    #[schemars(extend("default" = defaults().solve.update_tolerance))]
+    pub update_tolerance: Option<f64>,
+    /// Limit on the iterations of all methods together.
+    #[schemars(range(min = 1), extend("default" = defaults().solve.iterations_max))]
+    pub max_iterations: Option<u64>,
+    /// The damping factor of `jacobi` or `gauss_seidel`.
+    #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 2))]
+    #[schemars(extend("default" = defaults().solve.damping))]
+    pub damping: Option<f64>,
+    /// The restart length of `gmres`.
+    #[schemars(range(min = 1, max = 1_000), extend("default" = defaults().solve.restart))]
+    pub restart: Option<u32>,
+    /// Whether a solve that drifts, stagnates or diverges may be corrected, with another method if necessary.
+    #[schemars(extend("default" = defaults().solve.auto_correction))]
+    pub auto_correction: Option<bool>,
+    /// A method that would need more memory for its factors, basis and vectors is rejected.
+    #[schemars(range(min = 1), extend("default" = defaults().solve.memory_bytes_max))]
+    pub memory_bytes_max: Option<u64>,
+    /// Time limit of the solve, checked between steps.
+    #[schemars(range(min = 1, max = TIME_BUDGET_MAX.as_millis() as u64))]
+    pub time_budget_ms: Option<u64>,
+    /// Maximum number of entries of `x` in an update; 16 by default. With `all`, the updates alone keep a copy of `x`
+    /// complete.
+    pub x_partial_max: Option<EntryLimit>,
+    /// Iterations between updates. `auto` sends them as often as measuring the residual is cheap.
+    pub update_every: Option<UpdateInterval>,
+    /// Whether all of `x` is sent before the end.
+    #[schemars(extend("default" = defaults().stream.include_solution))]
+    pub include_solution: Option<bool>,
+    /// Buffers frames for this long before they are written: fewer writes, higher latency.
+    #[schemars(range(min = 1, max = FLUSH_INTERVAL_MAX.as_millis() as u64))]
+    pub flush_interval_ms: Option<u64>,
+    /// The feeds whose updates the session applies. They make it `live`.
+    #[schemars(length(max = FOLLOWED_MAX))]
+    pub feeds: Option<Vec<FeedName>>,
+    /// How long a session that was opened by its subscriber waits for it to reconnect.
+    #[schemars(range(min = 1, max = TIME_BUDGET_MAX.as_millis() as u64))]
+    pub linger_ms: Option<u64>,
+    /// How a live session merges the values that agents report for an entry of `b`.
+    #[schemars(extend("default" = defaults().stream.cost_aggregation.as_str()))]
+    #[schemars(extend("enum" = aggregations()))]
+    pub cost_aggregation: Option<String>,
+    /// Whether the session stays open after it is solved, and accepts updates.
+    #[schemars(extend("default" = defaults().stream.live))]
+    pub live: Option<bool>,
+    /// Like `live`, and validators certify the solved states.
+    #[schemars(extend("default" = defaults().stream.swarm_enabled))]
+    pub swarm_enabled: Option<bool>,
+    /// Whether the session checks its states automatically.
+    #[schemars(extend("default" = defaults().stream.verification_enabled))]
+    pub verification_enabled: Option<bool>,
+    /// Initial number of iterations between such checks. It shrinks after a failed check and grows after a passed one.
+    #[schemars(range(min = 1), extend("default" = INTERVAL.get()))]
+    pub verification_interval: Option<u64>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum EntryLimit {
+    AtMost(u32),
+    All(#[schemars(extend("const" = "all"))] String),
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum UpdateInterval {
+    Every(#[schemars(range(min = 1))] u64),
+    Auto(#[schemars(extend("const" = "auto"))] String),
+}
+
+fn defaults() -> RequestOptions {
+    RequestOptions::default()
+}
+
+/// Returns the names of the aggregations, and `null`.
+fn aggregations() -> Vec<Option<&'static str>> {
+    CostAggregation::ALL.into_iter().map(|it| Some(it.as_str())).chain([None]).collect()
+}

@@ -1,0 +1,111 @@
+//! Checks that the derived schemas and the hand-written readers know the same fields.
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde_json::{Value, json};
+
+use super::costs::{MatrixUpdate, RhsUpdate, SparseVector};
+use super::queries::EntriesOptions;
+use super::solve::{MatrixArrays, MatrixObject};
+use super::*;
+use crate::protocol::problem::Problem;
+use crate::protocol::schema::Components;
+use crate::protocol::socket::{Asked, MessageKind, SessionRequest, read_token};
+use crate::protocol::{agents, costs, entries, matrix, options, solve, verification};
+
+type Reader<'a> = &'a dyn Fn(&[u8]) -> Result<(), Problem>;
+
+/// Asserts that `T` has the fields that the reader lists as `known`, and that the reader parses each of them when it
+/// is set in the object at `pointer` of a valid `request`.
+fn check<T: JsonSchema>(known: &[&str], request: &Value, pointer: &str, read: Reader<'_>) {
+    let fields = Components::default().parameters::<T>();
+    let described: BTreeSet<&str> = fields.keys().map(String::as_str).collect();
+    assert_eq!(described, known.iter().copied().collect(), "{}", T::schema_name());
+    check_parsed(described, request, pointer, read);
+}
+
+/// A reader ignores an unknown field, so it knows those for which it reports a wrong type.
+fn check_parsed<'a>(
+    fields: impl IntoIterator<Item = &'a str>,
+    request: &Value,
+    pointer: &str,
+    read: Reader<'_>,
+) {
+    assert_eq!(read(request.to_string().as_bytes()), Ok(()), "{request}");
+    for field in fields {
+        let mut request = request.clone();
+        request.pointer_mut(pointer).unwrap()[field] = json!([[[true]]]);
+        let errors = read(request.to_string().as_bytes()).err().map(|problem| problem.errors);
+        let pointer = format!("{pointer}/{field}");
+        let is_reported = errors.iter().flatten().any(|error| error.pointer.starts_with(&pointer));
+        assert!(is_reported, "the reader ignores {pointer}: {errors:?}");
+    }
+}
+
+fn except<'a>(fields: &[&'a str], left_out: &[&str]) -> Vec<&'a str> {
+    fields.iter().copied().filter(|field| !left_out.contains(field)).collect()
+}
+
+#[test]
+fn solve_schemas_match_their_readers() {
+    let (request, read) =
+        (SolveRequest::example(), |body: &[u8]| solve::SolveRequest::from_json(body).map(drop));
+    // The reader accepts these two for compatibility, mostly with a warning.
+    let known = except(&solve::MEMBERS, &["session_id", "flow_nexus"]);
+    check::<SolveRequest>(&known, &request, "", &read);
+    check::<Options>(&options::OPTIONS, &request, "/options", &read);
+    check::<MatrixObject>(&matrix::MATRIX_MEMBERS, &request, "/matrix", &read);
+    check::<MatrixArrays>(&matrix::ARRAYS, &request, "/matrix/data", &read);
+}
+
+#[test]
+fn cost_schemas_match_their_readers() {
+    let session = crate::ids::SessionId::from_random_bits(1);
+    let read = |body: &[u8]| costs::read_body(body, Some(session)).map(drop);
+    let mut update = CostUpdate::example();
+    update["rhs_updates"] = json!([{ "index": 0, "new_value": 1 }]);
+    check::<CostUpdate>(&costs::update::MEMBERS, &update, "", &read);
+    check::<SparseVector>(&costs::edits::DELTA_MEMBERS, &update, "/delta_costs", &read);
+    check::<RhsUpdate>(&costs::edits::RHS_MEMBERS, &update, "/rhs_updates/0", &read);
+    check::<MatrixUpdate>(&costs::edits::ENTRY_MEMBERS, &update, "/matrix_updates/0", &read);
+    let report =
+        json!({ "type": "cost_report", "node_id": "a", "local_costs": update["delta_costs"] });
+    check::<CostReport>(&costs::report::MEMBERS, &report, "", &read);
+    let read = |body: &[u8]| agents::Introduction::from_json(body).map(drop);
+    check::<JoinRequest>(&agents::MEMBERS, &JoinRequest::example(), "", &read);
+}
+
+#[test]
+fn query_schemas_match_their_readers() {
+    let read = |body: &[u8]| entries::EntriesRequest::from_json(body).map(drop);
+    let mut request = EntriesRequest::example();
+    request["options"] = json!({});
+    check::<EntriesRequest>(&entries::request::MEMBERS, &request, "", &read);
+    let known = except(&entries::request::MEMBERS, &["session_id", "matrix", "vector", "options"]);
+    check::<EntriesOptions>(&known, &request, "/options", &read);
+    let read = |body: &[u8]| verification::VerifyRequest::from_json(body).map(drop);
+    check::<VerifyRequest>(&verification::MEMBERS, &VerifyRequest::example(), "", &read);
+}
+
+#[test]
+fn socket_schemas_match_their_readers() {
+    let mut components = Components::default();
+    let reference = components.request::<SocketRequest>();
+    let schemas = components.used_by(&reference);
+    let types = schemas["SocketRequest"]["discriminator"]["mapping"].as_object().unwrap().keys();
+    assert_eq!(BTreeSet::from_iter(types.map(String::as_str)), MessageKind::NAMES.into());
+    let read = |body: &[u8]| {
+        let text = std::str::from_utf8(body).unwrap();
+        match Asked::read(text).map_err(|(_, problem)| *problem)?.0 {
+            MessageKind::Authorize => read_token(text).map(drop),
+            kind => SessionRequest::read(kind, text).map(drop),
+        }
+    };
+    for name in ["Subscribe", "Unsubscribe", "Cancel", "Authorize"] {
+        let session = &VerifyRequest::example()["session_id"];
+        let request = json!({ "type": name.to_lowercase(), "session_id": session, "token": "a" });
+        let fields = schemas[&format!("{name}Message")]["properties"].as_object().unwrap().keys();
+        check_parsed(fields.map(String::as_str), &request, "", &read);
+    }
+}

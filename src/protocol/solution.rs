@@ -1,0 +1,84 @@
+//! The two responses that carry a solution as one JSON document.
+//!
+//! `x` is the last field of both. The server leaves it `None` and streams it in chunks after the other fields.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use weir_solver::{MethodName, PreconditionerName};
+
+use crate::ids::{SessionId, SystemVersion};
+use crate::protocol::accuracy::AccuracyFields;
+use crate::protocol::frame::EndReason;
+use crate::protocol::json::finite;
+use crate::protocol::warning::Warning;
+
+/// The current solution of a session.
+#[derive(Serialize, JsonSchema)]
+pub struct SolutionDocument<'a> {
+    pub session_id: SessionId,
+    /// Whether `x` solves the requested version, or the current one if none was requested.
+    pub settled: bool,
+    pub system_version: SystemVersion,
+    /// The latest version that `x` is known to solve.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settled_version: Option<SystemVersion>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end_reason: Option<EndReason>,
+    /// Why the system cannot be solved until it is changed again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<&'a str>,
+    pub iteration: u64,
+    pub unknowns: usize,
+    #[serde(flatten)]
+    pub residual: Option<Residual>,
+    #[serde(flatten)]
+    pub accuracy: Option<AccuracyFields>,
+    /// The requested indices.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub indices: Option<Vec<u32>>,
+    /// Absent during a long setup, and if the session ended without a solution.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub x: Option<&'a [f64]>,
+}
+
+/// The residual of a solution.
+#[derive(Serialize, JsonSchema)]
+pub struct Residual {
+    /// The true `‖b − A x‖₂` of the current system.
+    #[serde(serialize_with = "finite")]
+    pub residual_norm: f64,
+    #[serde(serialize_with = "finite")]
+    pub relative_residual: f64,
+    /// Whether `x` solves the current system.
+    pub converged: bool,
+}
+
+/// The outcome of a solve.
+#[derive(Serialize, JsonSchema)]
+pub struct SolveDocument<'a> {
+    pub session_id: SessionId,
+    pub converged: bool,
+    pub end_reason: EndReason,
+    /// The reason in a sentence.
+    pub detail: &'a str,
+    /// A hint on what to do if the solve has not converged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub way_out: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<MethodName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preconditioner: Option<PreconditionerName>,
+    pub iterations: u64,
+    /// The true `‖b − A x‖₂`.
+    #[serde(serialize_with = "finite")]
+    pub residual_norm: Option<f64>,
+    #[serde(serialize_with = "finite")]
+    pub relative_residual: Option<f64>,
+    pub elapsed_ms: f64,
+    #[serde(flatten)]
+    pub accuracy: AccuracyFields,
+    pub warnings: &'a [Warning],
+    /// The last iterate. Absent if there is none, or if `include_solution` is false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub x: Option<&'a [f64]>,
+}
