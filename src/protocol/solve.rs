@@ -17,7 +17,7 @@ pub(super) const MEMBERS: [&str; 8] =
     ["type", "session_id", "matrix", "vector", "method", "options", "initial_guess", "flow_nexus"];
 
 /// A request whose members have the right types; whether they are a system is checked by
-/// [`prepare`](Self::prepare).
+/// [`assemble`](Self::assemble).
 #[derive(Debug, Clone, PartialEq)]
 pub struct SolveRequest {
     pub rows: usize,

@@ -292,12 +292,12 @@ impl Machine {
         self.0.config.heartbeat_interval
     }
 
-    /// Whether updates of a session may be lost that were called kept; see [`Store::may_have_lost`].
+    /// Whether updates of a session may be lost that were called kept; see `Store::may_have_lost`.
     pub fn may_have_lost(&self, session: SessionId) -> bool {
         self.0.store.as_ref().is_some_and(|store| store.may_have_lost(session))
     }
 
-    /// See [`Store::life_of`].
+    /// See `Store::life_of`.
     pub fn life_of(&self, session: SessionId) -> Option<u64> {
         self.0.store.as_ref()?.life_of(session)
     }

@@ -4,7 +4,7 @@
 //! sends three signs of life in that time, and gives up a peer that is silent for all of it. So both ends learn of a
 //! break, also of one that the network does not report.
 //!
-//! What waits to be sent is bounded: [`WAITING_MAX`] short messages and one long one. Further senders wait, and hold up
+//! What waits to be sent is bounded: `WAITING_MAX` short messages and one long one. Further senders wait, and hold up
 //! nobody who uses another connection.
 
 use std::cell::Cell;
