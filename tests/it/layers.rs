@@ -21,6 +21,8 @@ const STOREYS: [&[&str]; 12] = [
     &["cli"],
 ];
 
+const GROUPS: [&str; 4] = ["http::api", "http::middleware", "http::request", "http::transport"];
+
 /// What a layer may not reach for outside the crate.
 const OUTSIDE: [(&str, &[&str]); 3] = [
     (
@@ -83,7 +85,16 @@ fn files_of_a_layer_do_not_name_each_other_in_circles() {
         let code = code.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
         let named = names_after(code, &format!("crate::{}::", source.layer));
         let others = named.into_iter().filter(|named| **named != own).map(str::to_owned);
-        names.entry((source.layer, own.clone())).or_default().extend(others);
+        names.entry((source.layer.clone(), own.clone())).or_default().extend(others);
+        // The same holds for the files inside the folders that only group files.
+        let folder = format!("{}::{own}", source.layer);
+        if GROUPS.contains(&&*folder) {
+            let parts = source.path.iter().rev().take_while(|part| *part != &*own);
+            let file = Path::new(parts.last().unwrap()).file_stem().unwrap().to_str().unwrap();
+            let named = names_after(code, &format!("crate::{folder}::"));
+            let others = named.into_iter().filter(|named| *named != file).map(str::to_owned);
+            names.entry((folder, file.to_owned())).or_default().extend(others);
+        }
     }
     // Who names nobody that is left is in no circle.
     loop {
