@@ -224,7 +224,7 @@ pub fn write_answers(out: &mut Vec<u8>, answers: &[(Receipt, CostAnswer)]) {
     object.close();
 }
 
-/// Appends a [`CostStreamEnd`] and its newline.
+/// Appends a `CostStreamEnd` and its newline.
 pub fn write_end(out: &mut Vec<u8>, tally: Tally, problem: Option<&Problem>) {
     out.extend(to_vec(&CostStreamEnd { r#type: "end", tally, problem }));
     out.push(b'\n');
