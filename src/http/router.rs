@@ -9,10 +9,7 @@ use actix_web::{HttpRequest, HttpResponse, ResponseError};
 use serde_json::{Value, json};
 
 use crate::http::access::{AccessRule, AccessRules, Door};
-use crate::http::api::{
-    agents, certificate, costs, entries, examples, health, listen, pages, picture, sessions,
-    solution, solve_stream, swarm, verify,
-};
+use crate::http::api::*;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::{HttpProblem, method_not_allowed};
 use crate::http::openapi::{self, Operation, Tag};

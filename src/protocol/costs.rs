@@ -10,8 +10,8 @@ pub(super) mod report;
 pub(super) mod update;
 
 pub use answer::{
-    CostAcknowledgement, CostAcknowledgements, CostAnswer, CostResponse, CostStreamLine, Tally,
-    write_answer, write_answers, write_end,
+    CostAcknowledgement, CostAcknowledgements, CostAnswer, CostResponse, CostStreamEnd,
+    CostStreamLine, Tally, write_answer, write_answers, write_end,
 };
 pub(super) use edits::{ignore, missing};
 pub use lines::{Line, LineBuffer};

@@ -93,7 +93,7 @@ async fn listen(
     }
 }
 
-/// A browser comes again after an empty stream, and never after any other answer than 200.
+/// A browser reconnects after an empty stream, but never after a status other than 200.
 fn empty_event_stream() -> HttpResponse {
     HttpResponse::Ok()
         .content_type("text/event-stream")
@@ -109,7 +109,7 @@ async fn follow(
 ) -> Result<HttpResponse, HttpProblem> {
     let options = listening_options(&request)?;
     let access = access.at_least(at_least_of(&request)?);
-    // A browser that comes again asks at the address that it was given first.
+    // A browser reconnects with its original URL, so the header takes precedence.
     let from = last_event(&request, session).map(FrameSequence::next).or(options.from);
     if let Some(from) = from {
         access.authorize()?;
@@ -139,7 +139,7 @@ struct ListeningOptions {
     flush_interval: Option<Duration>,
 }
 
-/// What a listener may choose for itself; the rest was chosen when the session was opened.
+/// Parses the subscriber's own options. All others were set when the session was opened.
 fn listening_options(request: &HttpRequest) -> Result<ListeningOptions, HttpProblem> {
     let mut pairs = query_pairs(request);
     let mut faults = Faults::default();
@@ -171,7 +171,7 @@ fn listening_options(request: &HttpRequest) -> Result<ListeningOptions, HttpProb
     })
 }
 
-/// The last frame of this session that a client says it has had.
+/// Returns the last frame of this session that the client has received.
 fn last_event(request: &HttpRequest, session: SessionId) -> Option<FrameSequence> {
     sse::sequence_of(request.headers().get("last-event-id")?.to_str().ok()?, session)
 }
