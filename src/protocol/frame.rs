@@ -428,7 +428,9 @@ pub struct Solution {
     pub converged: bool,
     /// Length of `x`.
     pub unknowns: u32,
-    #[serde(flatten)]
+    // Flattened for clients by `ndjson.rs`. With `#[serde(flatten)]`, MessagePack would buffer a copy of `x`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(flatten)]
     pub accuracy: Option<AccuracyFields>,
     // Must be the last field: it is streamed in chunks after the others.
     pub x: Arc<Vec<f64>>,

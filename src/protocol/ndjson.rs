@@ -32,7 +32,10 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
         FrameBody::Correction(correction) => object.fields(correction),
         FrameBody::ConvergenceSignal(signal) => object.fields(signal),
         FrameBody::VerificationResult(result) => object.fields(result),
-        FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => object.fields(solution),
+        FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
+            write_solution_fields(&mut object, solution);
+            object.array("x", solution.x.iter(), |out, &value| write_f64(out, value))
+        }
         FrameBody::Gap(gap) => object.fields(gap),
         FrameBody::Restored(restored) => object.fields(restored),
         FrameBody::Durability(changed) => object.fields(changed),
@@ -45,9 +48,18 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
 
 /// Appends a solution frame up to and without its first entry, as `…,"x":[`.
 pub fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &Solution) {
-    open(out, frame).fields(&Solution { x: Arc::default(), ..solution.clone() });
-    assert!(out.ends_with(br#""x":[]"#), "`x` is the last field of a solution");
-    out.pop();
+    let mut object = open(out, frame);
+    write_solution_fields(&mut object, solution);
+    object.member("x").push(b'[');
+}
+
+/// Writes all fields but `x`.
+fn write_solution_fields(object: &mut JsonObject<'_>, solution: &Solution) {
+    object.fields(&Solution { accuracy: None, x: Arc::default(), ..*solution });
+    object.remove_last(r#","x":[]"#);
+    if let Some(accuracy) = &solution.accuracy {
+        object.fields(accuracy);
+    }
 }
 
 /// What follows the last entry of a solution frame.

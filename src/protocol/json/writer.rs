@@ -131,6 +131,12 @@ impl<'a> JsonObject<'a> {
         self
     }
 
+    /// Removes the field that was written last, whose text with its comma is `field`.
+    pub fn remove_last(&mut self, field: &str) {
+        assert!(self.out.ends_with(field.as_bytes()), "the last field is {field}");
+        self.out.truncate(self.out.len() - field.len());
+    }
+
     /// Writes an object through `write`.
     pub fn object(&mut self, name: &str, write: impl FnOnce(&mut JsonObject<'_>)) -> &mut Self {
         let mut inner = JsonObject::open(self.member(name));
