@@ -17,7 +17,7 @@ use weir::runtime::clock::Clock;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, Outcome, Step};
 use weir_solver::preconditioner::amg::{Hierarchy, Symmetry};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions};
+use weir_solver::{MethodName, Options, PreconditionerName};
 
 use harness::systems::{system, title};
 use harness::{Contender, Timed, milliseconds, print_race, race, timed};
@@ -43,8 +43,7 @@ fn engine(
 ) -> Timed {
     let (system, analysis) = (system.clone(), analysis.clone());
     let started = ProcessTime::now();
-    let options =
-        SolveOptions { method, preconditioner, iterations_max: 100_000, ..Default::default() };
+    let options = Options { method, preconditioner, iterations_max: 100_000, ..Default::default() };
     let mut took = Duration::ZERO;
     let (opening, engine) = timed(clock, || Engine::new(system, analysis, None, options));
     let mut engine = engine.expect("the method takes the system");

@@ -25,7 +25,7 @@ use weir_solver::advanced::entries::{
     bidirectional, push,
 };
 use weir_solver::advanced::{Engine, LinearSystem, Step};
-use weir_solver::{SolveOptions, gallery};
+use weir_solver::{Options, gallery};
 
 use harness::single::{Asked, Prepared, ask, charged, dominant_grid, gauss_seidel};
 use harness::{arguments, kept, median, timed};
@@ -132,7 +132,7 @@ fn against_solves() {
 fn solve(system: LinearSystem) {
     let analysis = Analysis::of(&system);
     let mut engine =
-        Engine::new(system, analysis, None, SolveOptions::default()).expect("it can be solved");
+        Engine::new(system, analysis, None, Options::default()).expect("it can be solved");
     while !matches!(engine.step(), Step::Finished(_)) {}
 }
 

@@ -18,7 +18,7 @@ use cpu_time::ProcessTime;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LiveSystem, Step};
 use weir_solver::live::{Ground, RelaxationEnd, RelaxationProof};
-use weir_solver::{Change, CostDelta, MethodName, PreconditionerName, SolveOptions};
+use weir_solver::{Change, MethodName, Options, PreconditionerName, Update};
 
 use harness::changes::{Draws, Target, change};
 use harness::systems::{system, title};
@@ -53,7 +53,7 @@ fn run(live: &mut LiveSystem, batch: usize, target: Target, drain: Drain, limit:
     let mut run = Run::default();
     let began = ProcessTime::now();
     while run.relax.len() < 3 || (began.elapsed() < limit && run.relax.len() < 20_000) {
-        let deltas: Vec<CostDelta> = (0..batch).map(|_| change(live, target, &mut draws)).collect();
+        let deltas: Vec<Update> = (0..batch).map(|_| change(live, target, &mut draws)).collect();
         let (mut apply, mut relax) = (Duration::ZERO, Duration::ZERO);
         let parts = if drain == Drain::Batch { batch } else { 1 };
         for part in deltas.chunks(parts) {
@@ -109,12 +109,12 @@ fn warm(
     for tolerance in [3e-8, 1e-8, 3e-9, 1e-9, 3e-10, 1e-10, 1e-11] {
         let system = after.to_system();
         let analysis = Analysis::of(&system);
-        let options = SolveOptions {
+        let options = Options {
             update_tolerance: 0.0,
             method: MethodName::Bicgstab,
             preconditioner: Some(preconditioner),
             tolerance,
-            ..SolveOptions::default()
+            ..Options::default()
         };
         let mut engine = Engine::new(system, analysis, Some(before.copy_x()), options)
             .expect("a system that BiCGStab takes");
@@ -204,14 +204,14 @@ fn race(letter: &str, limit: Duration) {
 
 /// One of a mixture: of b, of an entry that is stored, or an entry that was not, too small to cost the
 /// matrix its dominance.
-fn mixed(live: &LiveSystem, draws: &mut Draws) -> CostDelta {
+fn mixed(live: &LiveSystem, draws: &mut Draws) -> Update {
     const NEW_OF: usize = 100;
     const NEW_SIZE: f64 = 1e-3;
     match draws.below(NEW_OF) {
         0 => {
             let (row, col) = (draws.below(live.order()), draws.below(live.order()));
             let diagonal = live.matrix().value(row, row).abs();
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             delta.edit_entry(row, col, Change::Add(NEW_SIZE * diagonal * draws.signed()), None);
             delta
         }

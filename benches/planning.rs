@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use cpu_time::ProcessTime;
 use weir_solver::advanced::{EngineName, LinearSystem, LiveEngine};
-use weir_solver::{Change, CostDelta, gallery};
+use weir_solver::{Change, Update, gallery};
 
 use harness::changes::{Draws, Target, change};
 use harness::session::{Contender, Tally, solved};
@@ -97,7 +97,7 @@ impl Racer {
     ) {
         let mut draws = Draws::seeded(seed);
         let live = &mut self.live;
-        let deltas: Vec<CostDelta> =
+        let deltas: Vec<Update> =
             (0..batch).map(|_| change(live.live(), target, &mut draws)).collect();
         let started = ProcessTime::now();
         for delta in &deltas {
@@ -209,7 +209,7 @@ fn race_many(seconds: f64) {
                 for live in &mut *lives {
                     let row = draws.below(live.live().order());
                     let new = live.live().rhs()[row] * (1.0 + size * draws.signed().signum());
-                    let mut delta = CostDelta::default();
+                    let mut delta = Update::default();
                     delta.edit_rhs(row, Change::Set(new), None);
                     live.apply(&delta).expect("a change of what is held");
                     while !live.is_settled() {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use cpu_time::ThreadTime;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, Outcome, Step};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions, gallery};
+use weir_solver::{MethodName, Options, PreconditionerName, gallery};
 
 use crate::harness::systems::read_system;
 use crate::harness::{Contender, Timed, milliseconds, race};
@@ -141,12 +141,12 @@ fn solve(
     preconditioner: Option<PreconditionerName>,
     limit: Duration,
 ) -> Option<Timed> {
-    let options = SolveOptions {
+    let options = Options {
         method,
         preconditioner,
         iterations_max: 1_000_000,
         auto_correction: false,
-        ..SolveOptions::default()
+        ..Options::default()
     };
     let (system, analysis) = (system.clone(), analysis.clone());
     let started = ThreadTime::now();

@@ -25,7 +25,7 @@ use weir::runtime::clock::Clock;
 use weir_formats::matrix_market::{write_matrix, write_vector};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, Outcome, Step};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions};
+use weir_solver::{MethodName, Options, PreconditionerName};
 
 use harness::product::race_product;
 use harness::systems::{read_system, system, title};
@@ -98,12 +98,8 @@ fn solve(
     preconditioner: Option<PreconditionerName>,
 ) -> Solved {
     let (system, analysis) = (system.clone(), analysis.clone());
-    let options = SolveOptions {
-        method,
-        preconditioner,
-        iterations_max: 1_000_000,
-        ..SolveOptions::default()
-    };
+    let options =
+        Options { method, preconditioner, iterations_max: 1_000_000, ..Options::default() };
     let started = ProcessTime::now();
     let (mut set_up, engine) = timed(clock, || Engine::new(system, analysis, None, options));
     let mut engine = match engine {

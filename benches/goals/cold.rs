@@ -7,7 +7,7 @@ use cpu_time::ProcessTime;
 use weir::runtime::clock::Clock;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, Outcome, Step};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions};
+use weir_solver::{MethodName, Options, PreconditionerName};
 
 use crate::harness::systems::{system, write_raw};
 use crate::harness::{median, with_threads};
@@ -51,10 +51,10 @@ pub fn measure(goal: &'static str, folder: &Path, peers: &Peers) -> Vec<Row> {
 
 /// Set-up and iterations: processor time of one thread, wall time of two.
 fn cold(system: &LinearSystem, analysis: &Analysis) -> (Duration, u64) {
-    let options = SolveOptions {
+    let options = Options {
         method: MethodName::Cg,
         preconditioner: Some(PreconditionerName::Amg),
-        ..SolveOptions::default()
+        ..Options::default()
     };
     let (system, analysis) = (system.clone(), analysis.clone());
     let clock = Clock::system();

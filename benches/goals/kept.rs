@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cpu_time::ProcessTime;
 use weir_solver::advanced::EngineName;
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::harness::changes::Rounds;
 use crate::harness::session::{Contender, Tally, solved};
@@ -180,7 +180,7 @@ fn keep(letter: &str, batches: &[Rounds], seconds: f64) -> Vec<Option<Ours>> {
             if took.len() >= 8 && began.elapsed().as_secs_f64() > 2.0 * seconds {
                 break;
             }
-            let deltas: Vec<CostDelta> = round.iter().map(|(row, new)| set(*row, *new)).collect();
+            let deltas: Vec<Update> = round.iter().map(|(row, new)| set(*row, *new)).collect();
             let (started, on_wall) = (ProcessTime::now(), wall.now());
             deltas.iter().for_each(|delta| {
                 live.apply(delta).expect("a change of what is held");
@@ -200,7 +200,7 @@ fn keep(letter: &str, batches: &[Rounds], seconds: f64) -> Vec<Option<Ours>> {
             }
         }
         // Every batch size begins with the same b, as for the peers.
-        let back: Vec<CostDelta> = rounds
+        let back: Vec<Update> = rounds
             .rounds
             .iter()
             .flatten()
@@ -215,8 +215,8 @@ fn keep(letter: &str, batches: &[Rounds], seconds: f64) -> Vec<Option<Ours>> {
     batches.iter().map(&mut of_batch).collect()
 }
 
-fn set(row: u32, value: f64) -> CostDelta {
-    let mut delta = CostDelta::default();
+fn set(row: u32, value: f64) -> Update {
+    let mut delta = Update::default();
     delta.edit_rhs(row as usize, Change::Set(value), None);
     delta
 }

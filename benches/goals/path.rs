@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use weir::runtime::clock::Clock;
 use weir_solver::direct::updatable::{PathEngine, PathLimits, PathPlan};
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::harness::places::{BATCH, places, typical};
 use crate::harness::session::{Contender, Tally, solved};
@@ -104,7 +104,7 @@ fn in_session() -> (Duration, Duration) {
     governor.prepare(&mut live);
     let order = live.order();
     typical(&Clock::system(), &places(&system("e"), OPERATIONS / 8), |(row, _, _, other)| {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(row, Change::Add(1e-3 * live.live().rhs()[row].max(1e-3)), None);
         live.apply(&delta).expect("a change of what is held");
         governor.settle(&mut live, &mut Tally::default(), Duration::MAX);

@@ -7,7 +7,7 @@ use std::path::Path;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use weir_solver::advanced::{LiveSystem, draws};
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 /// Each change multiplies what it meets by 1 plus or minus this.
 const CHANGE: f64 = 1e-3;
@@ -40,8 +40,8 @@ pub enum Target {
 }
 
 /// One change of a value that is held.
-pub fn change(live: &LiveSystem, target: Target, draws: &mut Draws) -> CostDelta {
-    let mut delta = CostDelta::default();
+pub fn change(live: &LiveSystem, target: Target, draws: &mut Draws) -> Update {
+    let mut delta = Update::default();
     let row = draws.below(live.order());
     match target {
         Target::Rhs => {

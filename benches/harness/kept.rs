@@ -8,7 +8,7 @@ use weir::policy::planning::Governor;
 use weir::runtime::clock::Clock;
 use weir_solver::advanced::{LinearSystem, LiveEnd, LiveEngine};
 use weir_solver::bounds::{SearchLimits, find};
-use weir_solver::{BoundKind, Change, CostDelta, gallery};
+use weir_solver::{BoundKind, Change, Update, gallery};
 
 use super::session::solved;
 use super::timed;
@@ -32,7 +32,7 @@ fn keeping(name: &str, system: LinearSystem, clock: &Clock) {
     settle(&mut live);
     let (took, ()) = timed(clock, || {
         for &(row, col, value) in &places {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             let part = if row == col { 1.0 + 1e-6 } else { 1.0 - 1e-6 };
             delta.edit_entry(row, col, Change::Set(part * value), None);
             live.apply(&delta).expect("in range");

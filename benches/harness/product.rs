@@ -6,16 +6,16 @@ use rayon::prelude::*;
 use weir::runtime::clock::Clock;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions};
+use weir_solver::{MethodName, Options, PreconditionerName};
 
 use super::{Contender, Measured, Timed, race, timed};
 
 /// An engine that iterates on the system: its arrays lie in memory as a solve has them.
 fn begun(system: LinearSystem) -> Engine {
-    let options = SolveOptions {
+    let options = Options {
         method: MethodName::Bicgstab,
         preconditioner: Some(PreconditionerName::Jacobi),
-        ..SolveOptions::default()
+        ..Options::default()
     };
     let analysis = Analysis::of(&system);
     let mut engine = Engine::new(system, analysis, None, options).expect("the diagonal is full");

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use cpu_time::ProcessTime;
 use weir::policy::planning::Governor;
-use weir_solver::SolveOptions;
+use weir_solver::Options;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, EngineName, LinearSystem, LiveEnd, LiveEngine, Step};
 
 /// Solved to 1e-8 by `hybrid`. The update tolerance is off, so that the strategies and their peers have the same goal.
 pub fn solved(system: LinearSystem) -> LiveEngine {
     let analysis = Analysis::of(&system);
-    let options = SolveOptions { update_tolerance: 0.0, ..SolveOptions::default() };
+    let options = Options { update_tolerance: 0.0, ..Options::default() };
     let mut engine = Engine::new(system, analysis, None, options).expect("hybrid");
     while !matches!(engine.step(), Step::Finished(_)) {}
     LiveEngine::of(engine).expect("numbers of ordinary size")

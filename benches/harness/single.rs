@@ -11,7 +11,7 @@ use weir_solver::advanced::entries::{
 };
 use weir_solver::advanced::{Engine, LinearSystem};
 use weir_solver::bounds::{ErrorBound, SearchLimits, Witness, find};
-use weir_solver::{MethodName, SolveOptions, gallery};
+use weir_solver::{MethodName, Options, gallery};
 
 use super::median;
 
@@ -70,11 +70,8 @@ pub fn gauss_seidel(prepared: &Prepared, accuracy: f64) -> (Duration, usize, Vec
     let engine = || {
         let system = prepared.system.clone();
         let analysis = Analysis::of(&system);
-        let options = SolveOptions {
-            method: MethodName::GaussSeidel,
-            tolerance: 1e-14,
-            ..SolveOptions::default()
-        };
+        let options =
+            Options { method: MethodName::GaussSeidel, tolerance: 1e-14, ..Options::default() };
         Engine::new(system, analysis, None, options).expect("Gauss–Seidel works here")
     };
     let certified = |x: &[f64]| {

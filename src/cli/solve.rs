@@ -21,7 +21,7 @@ use weir_formats::edge_table::EdgeTableError;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::entries::InquiryFault;
 use weir_solver::advanced::{Engine, OptionFault, Refusal};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions, Sweep};
+use weir_solver::{MethodName, Options, PreconditionerName, Sweep};
 
 use crate::cli::duration::parse_duration;
 use crate::cli::{Form, fail};
@@ -94,22 +94,22 @@ struct OptionArguments {
     #[arg(short, long, value_name = "NUMBER", default_value = "1e-8")]
     tolerance: f64,
     /// Stop after this many iterations
-    #[arg(long, value_name = "COUNT", default_value_t = SolveOptions::default().iterations_max)]
+    #[arg(long, value_name = "COUNT", default_value_t = Options::default().iterations_max)]
     max_iterations: u64,
     /// Stop after this long, such as 500ms, 2s, 1m; looked at between steps [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     time_budget: Option<Duration>,
     /// Weight of a jacobi or gauss_seidel correction, between 0 and 2
-    #[arg(long, value_name = "NUMBER", default_value_t = SolveOptions::default().damping)]
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().damping)]
     damping: f64,
     /// Order in which gauss_seidel visits the rows
     #[arg(long, value_name = "NAME", default_value = "forward", ignore_case = true, value_parser = names(Sweep::ALL.map(Sweep::as_str)).try_map(|name| name.parse::<Sweep>()))]
     sweep: Sweep,
     /// Basis length of gmres between restarts, 1 to 1000
-    #[arg(long, value_name = "COUNT", default_value_t = SolveOptions::default().restart)]
+    #[arg(long, value_name = "COUNT", default_value_t = Options::default().restart)]
     restart: usize,
     /// Refuse a method whose factors, basis and vectors would need more memory than this, in MiB
-    #[arg(long, value_name = "MIB", default_value_t = SolveOptions::default().memory_bytes_max >> 20)]
+    #[arg(long, value_name = "MIB", default_value_t = Options::default().memory_bytes_max >> 20)]
     memory_limit: u64,
     /// Start from this vector instead of zero
     #[arg(long, value_name = "x0.mtx")]
@@ -145,8 +145,8 @@ fn names<const N: usize>(all: [&'static str; N]) -> impl TypedValueParser<Value 
 }
 
 impl OptionArguments {
-    fn solve_options(&self) -> SolveOptions {
-        SolveOptions {
+    fn solve_options(&self) -> Options {
+        Options {
             // Who names a method here wants to see what becomes of it.
             auto_correction: false,
             method: self.method,
@@ -157,7 +157,7 @@ impl OptionArguments {
             sweep: self.sweep,
             restart: self.restart,
             memory_bytes_max: self.memory_limit.saturating_mul(1 << 20),
-            ..SolveOptions::default()
+            ..Options::default()
         }
     }
 }

@@ -6,7 +6,6 @@
 //! have taken. So faults can strike in the middle of a solve.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::fut::{ActorFutureExt, wrap_future};
@@ -164,7 +163,7 @@ impl Handler<RunQuantum> for SolverWorker {
             solve.suffer(fault);
         }
         let is_to_fail = solve.is_converged() && self.environment.fails_worker();
-        let ran = catch_unwind(AssertUnwindSafe(|| match unwanted.load(Ordering::Relaxed) {
+        let ran = catch_unwind(AssertUnwindSafe(|| match unwanted.is_cancelled() {
             // Without the hook that tells of a panic: this one is known.
             _ if is_to_fail => resume_unwind(Box::new("it was to fail")),
             true => QuantumReport::default(),
@@ -189,7 +188,7 @@ impl Handler<RunSetUp> for SolverWorker {
         self.environment.recorder.record(started);
 
         let mut stopwatch = self.environment.stopwatch();
-        let made = match unwanted.load(Ordering::Relaxed) {
+        let made = match unwanted.is_cancelled() {
             true => None,
             false => Some(catch_unwind(AssertUnwindSafe(|| Box::new(job.run())))),
         };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::Edit;
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
 
@@ -90,13 +90,13 @@ pub enum Acquaintance {
 
 impl Counted {
     /// O(edits).
-    pub fn of(delta: &CostDelta, since: SystemVersion) -> Self {
+    pub fn of(delta: &Update, since: SystemVersion) -> Self {
         Self { since, content: digest(delta) }
     }
 }
 
 /// The same for equal deltas, on every machine.
-pub fn digest(delta: &CostDelta) -> u64 {
+pub fn digest(delta: &Update) -> u64 {
     let mut hasher = blake3::Hasher::new();
     for Edit { place, change, old_value } in delta.rhs() {
         hasher.update(b"b").update(&(place.row as u64).to_le_bytes());
@@ -144,7 +144,7 @@ pub fn id_digest(node: &str, id: &str) -> u128 {
 
 impl AcceptedUpdates {
     /// O(edits + log of what is remembered).
-    pub fn recall(&self, source: &UpdateSource, delta: &CostDelta) -> Acquaintance {
+    pub fn recall(&self, source: &UpdateSource, delta: &Update) -> Acquaintance {
         let UpdateSource { node, key, sent_at } = source;
         let sender = self.senders.get(node.as_str());
         let forgotten = match sender {
@@ -300,8 +300,8 @@ mod tests {
         UpdateSource { key: UpdateKey::Id(id.into()), sent_at, ..numbered(0) }
     }
 
-    fn adds(value: f64) -> CostDelta {
-        let mut delta = CostDelta::default();
+    fn adds(value: f64) -> Update {
+        let mut delta = Update::default();
         delta.edit_rhs(3, Change::Add(value), None);
         delta
     }
@@ -331,10 +331,10 @@ mod tests {
         accepted.remember(numbered(7), since(3));
         let taken = Acquaintance::NameTaken(SystemVersion(3));
         assert_eq!(accepted.recall(&numbered(7), &adds(2.0)), taken);
-        let mut set = CostDelta::default();
+        let mut set = Update::default();
         set.edit_rhs(3, Change::Set(1.0), None);
         assert_eq!(accepted.recall(&numbered(7), &set), taken);
-        assert_eq!(accepted.recall(&numbered(7), &CostDelta::default()), taken);
+        assert_eq!(accepted.recall(&numbered(7), &Update::default()), taken);
     }
 
     fn reopened(accepted: &AcceptedUpdates) -> AcceptedUpdates {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
 use weir_solver::advanced::VALUE_MAX;
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::ids::{PublicKey, SystemVersion};
 use crate::policy::cost_merge::{CostAggregation, Voice};
@@ -228,7 +228,7 @@ impl Reports {
     ///
     /// # Errors
     /// [`ReportRefusal::Reported`].
-    pub fn check_update(&self, delta: &CostDelta) -> Result<(), ReportRefusal> {
+    pub fn check_update(&self, delta: &Update) -> Result<(), ReportRefusal> {
         if self.rows.is_empty() {
             return Ok(());
         }
@@ -266,8 +266,8 @@ impl Reports {
 
     /// Sets these rows of `b` to their merged values. A row that nobody reports any more stays as it is.
     /// O(rows · agents log agents).
-    pub fn merged(&self, rows: BTreeSet<usize>, aggregation: CostAggregation) -> CostDelta {
-        let mut delta = CostDelta::default();
+    pub fn merged(&self, rows: BTreeSet<usize>, aggregation: CostAggregation) -> Update {
+        let mut delta = Update::default();
         for row in rows {
             let held = self.rows.get(&row).into_iter().flatten();
             let voices = held.map(|&Held(_, value, confidence)| Voice { value, confidence });

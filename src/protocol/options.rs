@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use weir_solver::advanced::{OptionFault, XPartialMax};
-use weir_solver::{SolveOptions, UnknownName};
+use weir_solver::{Options, UnknownName};
 
 use crate::policy::announcing::UpdateEvery;
 use crate::protocol::feeds::read_feeds;
@@ -45,7 +45,7 @@ pub(super) const OPTIONS: [&str; 22] = [
 /// What a request says about solving and announcing.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestOptions {
-    pub solve: SolveOptions,
+    pub solve: Options,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
 }
@@ -54,7 +54,7 @@ impl Default for RequestOptions {
     /// Who asks a server wants an answer: it mends its methods unless it is told not to.
     fn default() -> Self {
         Self {
-            solve: SolveOptions { auto_correction: true, ..SolveOptions::default() },
+            solve: Options { auto_correction: true, ..Options::default() },
             stream: StreamOptions::default(),
             warnings: vec![],
         }

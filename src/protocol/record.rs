@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{Engine, XPartialMax};
-use weir_solver::{Change, CostDelta, CsrMatrix, SolveOptions};
+use weir_solver::{Change, CsrMatrix, Options, Update};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
@@ -34,7 +34,7 @@ pub struct SessionRecord {
     pub opened_at: Timestamp,
     /// Whether it ends when nobody listens any more.
     pub is_attached: bool,
-    pub options: SolveOptions,
+    pub options: Options,
     pub stream: StreamOptions,
     pub epochs: EpochHistory,
     pub checkpoint: Checkpoint,
@@ -59,7 +59,7 @@ pub struct Checkpoint {
 #[derive(Debug, Clone, PartialEq)]
 pub struct UpdateRecord {
     /// What it has changed in the system.
-    pub delta: CostDelta,
+    pub delta: Update,
     /// The report that was merged into that change.
     pub report: Option<Box<CostReport>>,
     pub source: Option<UpdateSource>,
@@ -357,8 +357,8 @@ fn digest_of(record: &[u8]) -> [u8; DIGEST_BYTES] {
 }
 
 impl OptionsText<'_> {
-    fn of(options: &SolveOptions) -> Self {
-        let &SolveOptions {
+    fn of(options: &Options) -> Self {
+        let &Options {
             method,
             preconditioner,
             tolerance,
@@ -384,12 +384,12 @@ impl OptionsText<'_> {
         }
     }
 
-    fn read(self) -> Result<SolveOptions, RecordFault> {
+    fn read(self) -> Result<Options, RecordFault> {
         fn named<T: std::str::FromStr<Err: ToString>>(name: &str) -> Result<T, RecordFault> {
             name.parse().map_err(|fault: T::Err| RecordFault::Unreadable(fault.to_string()))
         }
         let preconditioner = self.preconditioner.as_deref().map(named).transpose()?;
-        Ok(SolveOptions {
+        Ok(Options {
             method: named(&self.method)?,
             preconditioner,
             tolerance: self.tolerance,
@@ -487,7 +487,7 @@ impl<'a> UpdateText<'a> {
             usize::try_from(place)
                 .map_err(|_| RecordFault::Unreadable(format!("{place} is no index here")))
         };
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         for EditText { place, change, old_value } in self.rhs {
             delta.edit_rhs(index(place)?, change.read(), old_value);
         }
@@ -529,17 +529,17 @@ mod tests {
         let mut accepted = AcceptedUpdates::default();
         let source =
             UpdateSource { node: "meter".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
-        accepted.remember(source, Counted::of(&CostDelta::default(), SystemVersion(2)));
+        accepted.remember(source, Counted::of(&Update::default(), SystemVersion(2)));
         SessionRecord {
             session: SessionId::from_random_bits(7),
             tenant: Tenant::new("grid"),
             opened_at: Timestamp { unix_microseconds: 1_700_000_000_000_001 },
             is_attached: true,
-            options: SolveOptions {
+            options: Options {
                 method: MethodName::Cg,
                 preconditioner: Some(PreconditionerName::Amg),
                 tolerance: 1e-9,
-                ..SolveOptions::default()
+                ..Options::default()
             },
             stream: StreamOptions {
                 x_partial_max: XPartialMax::All,
@@ -562,7 +562,7 @@ mod tests {
     }
 
     fn updates() -> Vec<UpdateRecord> {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(3, Change::Add(0.1), None);
         delta.edit_rhs(4, Change::Set(-0.0), Some(f64::MIN_POSITIVE));
         delta.edit_entry(1, 39, Change::Set(2.5), Some(0.0));
@@ -572,7 +572,7 @@ mod tests {
         let named = UpdateRecord { delta, report: None, source: Some(source), version };
         let empty = UpdateRecord {
             report: None,
-            delta: CostDelta::default(),
+            delta: Update::default(),
             source: None,
             version: SystemVersion(u64::MAX),
         };

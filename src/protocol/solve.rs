@@ -1,7 +1,7 @@
 //! A request to solve, from its bytes to the system that is asked about. Everything here is pure and
 //! may take hundreds of milliseconds for large systems: run it on a thread that serves nobody else.
 
-use weir_solver::SolveOptions;
+use weir_solver::Options;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemFault};
 
 use crate::ids::SessionId;
@@ -25,7 +25,7 @@ pub struct SolveRequest {
     pub arrays: MatrixArrays,
     pub vector: Vec<f64>,
     pub initial_guess: Option<Vec<f64>>,
-    pub options: SolveOptions,
+    pub options: Options,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
     pub places: MatrixPlaces,
@@ -36,7 +36,7 @@ pub struct SolveRequest {
 pub struct Asked {
     pub system: LinearSystem,
     pub initial_guess: Option<Vec<f64>>,
-    pub options: SolveOptions,
+    pub options: Options,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
 }

@@ -1,10 +1,9 @@
 //! What a session is told, and what is to be done for it: all that `state` has to do with the world.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use weir_solver::CancelToken;
 use weir_solver::advanced::{Outcome, SetUpJob};
 
 use crate::ids::{SubscriptionId, SystemVersion};
@@ -103,7 +102,7 @@ pub enum Effect {
     /// Gives the solve to a worker; it comes back with [`Input::QuantumDone`].
     Run(Box<Quantum>),
     /// Has a set-up made while the solve goes on, until [`Input::SetUpDone`].
-    MakeSetUp(Box<SetUpJob>, Arc<AtomicBool>),
+    MakeSetUp(Box<SetUpJob>, CancelToken),
     /// Gives something to the store, until [`Input::KeepDone`].
     Keep {
         ticket: u64,

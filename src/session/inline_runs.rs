@@ -5,6 +5,7 @@
 //! and how many runs may wait, is decided by `policy::scheduling`.
 
 use actix::Recipient;
+use weir_solver::CancelToken;
 
 use crate::policy::scheduling::{QueueLength, inline_waiting_max};
 use crate::session::messages::RunQuantum;
@@ -46,14 +47,13 @@ impl InlineRuns {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::sync::Arc;
     use std::time::Duration;
 
     use actix::{Actor, Context, Handler};
     use tokio::sync::mpsc;
     use weir_solver::advanced::analysis::Analysis;
     use weir_solver::advanced::{Engine, XPartialMax};
-    use weir_solver::{SolveOptions, gallery};
+    use weir_solver::{Options, gallery};
 
     use super::*;
     use crate::ids::SessionId;
@@ -94,7 +94,7 @@ pub(crate) mod tests {
     pub fn run_of(session: u128, reply_to: Recipient<QuantumDone>) -> RunQuantum {
         let system = gallery::poisson_2d(4, 1).expect("the size is in range");
         let analysis = Analysis::of(&system);
-        let engine = Engine::new(system, analysis, None, SolveOptions::default());
+        let engine = Engine::new(system, analysis, None, Options::default());
         let engine = engine.expect("options that fit");
         let quantum = Quantum {
             session: SessionId::from_bits(session),
@@ -104,7 +104,7 @@ pub(crate) mod tests {
             budget: Duration::from_micros(200),
             waiting_edits: QueueLength::default(),
             asked_at: Moment::default(),
-            unwanted: Arc::default(),
+            unwanted: CancelToken::new(),
         };
         RunQuantum { quantum: Box::new(quantum), reply_to }
     }

@@ -15,7 +15,7 @@ use std::mem;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use weir_solver::SolveOptions;
+use weir_solver::Options;
 
 use crate::ids::FrameSequence;
 use crate::policy::durability::{self, AtWork, Durability, Persistence};
@@ -81,7 +81,7 @@ struct Store {
     durability: Option<Durability>,
     at_work: AtWork,
     /// As the client asked for them.
-    options: SolveOptions,
+    options: Options,
     wants_checkpoint: bool,
     /// The ticket of the last whole session that it was given; none since it failed. It has had everything after that.
     base: Option<u64>,
@@ -113,7 +113,7 @@ struct Out {
 
 impl Log {
     /// Nothing is kept without a durability.
-    pub fn new(durability: Option<Durability>, at_work: AtWork, options: SolveOptions) -> Self {
+    pub fn new(durability: Option<Durability>, at_work: AtWork, options: Options) -> Self {
         Self {
             waiting: VecDeque::new(),
             waiting_edits: 0,
@@ -337,7 +337,7 @@ impl Log {
     }
 
     /// As the client asked for them, where the session is kept.
-    pub fn kept_options(&self) -> Option<&SolveOptions> {
+    pub fn kept_options(&self) -> Option<&Options> {
         self.store.durability.map(|_| &self.store.options)
     }
 

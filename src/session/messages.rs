@@ -9,7 +9,7 @@ use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
 use weir_solver::advanced::{Engine, Replica, SetUpJob};
-use weir_solver::{Accuracy, CostDelta};
+use weir_solver::{Accuracy, CancelToken, Update};
 
 use crate::ids::{FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
 use crate::policy::access::{Right, Tenant};
@@ -471,7 +471,7 @@ pub enum ToCoordinator {
     /// The system that it begins with.
     Opened(SystemVersion, Replica),
     /// Each has made one version.
-    Accepted(Vec<CostDelta>),
+    Accepted(Vec<Update>),
     /// An `x` that solves the present version.
     Settled(Arc<Vec<f64>>),
     /// The session counts as read while the token is held.
@@ -551,7 +551,7 @@ pub struct RunSetUp {
     pub job: Box<SetUpJob>,
     pub asked_at: Moment,
     /// Set by the session when it has ended: what was not begun yet need not be.
-    pub unwanted: Arc<AtomicBool>,
+    pub unwanted: CancelToken,
     pub reply_to: Recipient<SetUpDone>,
 }
 

@@ -3,7 +3,7 @@
 
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, LiveEngine, LiveRefusal, Refusal};
-use weir_solver::{MethodName, SolveOptions};
+use weir_solver::{MethodName, Options};
 
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::Asked;
@@ -36,7 +36,7 @@ impl PreparedSession {
         system: LinearSystem,
         analysis: Analysis,
         initial_guess: Option<Vec<f64>>,
-        options: SolveOptions,
+        options: Options,
         stream: StreamOptions,
     ) -> Result<Self, Refused> {
         let mut engine = Engine::new(system, analysis, initial_guess, options)?;
@@ -54,7 +54,7 @@ impl PreparedSession {
     pub fn again(
         system: LinearSystem,
         x: Vec<f64>,
-        options: SolveOptions,
+        options: Options,
         stream: StreamOptions,
     ) -> Result<Self, Refused> {
         let analysis = Analysis::of(&system);
@@ -66,7 +66,7 @@ impl PreparedSession {
         };
         let pointer = "/method".to_owned();
         let detail = format!("`hybrid` takes over, because {refusal}");
-        let options = SolveOptions { method: MethodName::Hybrid, preconditioner: None, ..options };
+        let options = Options { method: MethodName::Hybrid, preconditioner: None, ..options };
         let engine = Engine::for_live(system, analysis, Some(x), options)?;
         Self::with(engine, stream, vec![Warning { pointer, detail }])
     }

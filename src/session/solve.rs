@@ -13,9 +13,9 @@ mod quantum;
 mod questions;
 mod report;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use weir_solver::CancelToken;
 use weir_solver::advanced::{
     ChangeTracker, Engine, LiveStop, OtherMethods, Outcome, SetUpJob, Step, Work, XPartialMax,
 };
@@ -210,7 +210,7 @@ impl Solve {
         input: QuantumInput,
         budget: &QuantumBudget,
         stopwatch: &mut Stopwatch,
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
     ) -> QuantumReport {
         let QuantumInput { now, changes, aggregation, questions, set_up, correction, recording } =
             input;
@@ -269,7 +269,7 @@ impl Solve {
         (lane, has_to_tell): (Lane, bool),
         budget: &QuantumBudget,
         stopwatch: &mut Stopwatch,
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
         reports: &mut Vec<Report>,
     ) -> Option<Outcome> {
         loop {
@@ -288,7 +288,7 @@ impl Solve {
                 || reports.len() >= REPORTS_MAX;
             let is_done = stepped == Stepped::Settled || !self.wants_work() || self.job.is_some();
             let is_over = is_done || self.lane() != lane || !self.may_go_on(budget);
-            if spent || is_over || unwanted.load(Ordering::Relaxed) {
+            if spent || is_over || unwanted.is_cancelled() {
                 return None;
             }
         }
@@ -486,7 +486,7 @@ impl Solve {
 mod tests {
     use weir_solver::advanced::LinearSystem;
     use weir_solver::advanced::analysis::Analysis;
-    use weir_solver::{Change, CostDelta, MethodName, SolveOptions, gallery};
+    use weir_solver::{Change, MethodName, Options, Update, gallery};
 
     use super::*;
     use crate::ids::{UpdateKey, UpdateSource};
@@ -503,7 +503,7 @@ mod tests {
         let mut stopwatch = Stopwatch::start(clock, charged);
         let (queue, edits) = (QueueLength::default(), QueueLength::default());
         let budget = QuantumBudget { fair: Duration::from_millis(1), queue, edits, lane };
-        solve.run(input, &budget, &mut stopwatch, &AtomicBool::new(false))
+        solve.run(input, &budget, &mut stopwatch, &CancelToken::new())
     }
 
     /// Has a worker of `lane` take up a change that makes the next step too long for it, which `next` does.
@@ -515,7 +515,7 @@ mod tests {
         weir_solver::advanced::Rows::of(&matrix).product(&vec![1.0; n], &mut rhs);
         let system = LinearSystem::new(matrix, rhs).unwrap();
         let analysis = Analysis::of(&system);
-        let options = SolveOptions { method: MethodName::Jacobi, ..SolveOptions::default() };
+        let options = Options { method: MethodName::Jacobi, ..Options::default() };
         let mut guess = vec![1.0; n];
         guess[n / 2] += 1e-6;
         let engine = Engine::new(system, analysis, Some(guess), options).unwrap();
@@ -530,7 +530,7 @@ mod tests {
             run(&mut solve, vec![], next);
         }
         assert_eq!((solve.lane(), solve.is_converged()), (Lane::Short, true));
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(0, Change::Add(5.0), None);
         let before = solve.iteration();
         let report = run(&mut solve, vec![SourcedDelta::new(delta, None)], lane);
@@ -552,12 +552,12 @@ mod tests {
         let n = 50_000;
         let system = gallery::diagonally_dominant(n, 250_000, 1).unwrap();
         let analysis = Analysis::of(&system);
-        let options = SolveOptions { update_tolerance: 0.0, ..SolveOptions::default() };
+        let options = Options { update_tolerance: 0.0, ..Options::default() };
         let engine = Engine::new(system, analysis, None, options).unwrap();
         let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
         let clock = Clock::scenario(&Timeline::default(), Timestamp { unix_microseconds: 0 });
         let charged = WorkCost::Charged { picoseconds_per_nonzero: 1_000 };
-        let unwanted = AtomicBool::new(false);
+        let unwanted = CancelToken::new();
         // A quantum is one piece of work: less than a whole run.
         let (queue, edits) = (QueueLength::default(), QueueLength::default());
         queue.tell(1);
@@ -572,7 +572,7 @@ mod tests {
             run(&mut solve, vec![]);
         }
         assert!(!solve.keeps_waiting(1_000), "nothing is under way");
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         (0..n).for_each(|row| delta.edit_rhs(row, Change::Add(1e-3), None));
         run(&mut solve, vec![SourcedDelta::new(delta, None)]);
         assert!(!solve.is_converged(), "one piece of work does not settle it");
@@ -587,7 +587,7 @@ mod tests {
     async fn changes_do_not_queue_behind_the_set_up_of_a_first_solve() {
         let system = gallery::poisson_2d(200, 1).unwrap();
         let analysis = Analysis::of(&system);
-        let options = SolveOptions { method: MethodName::Direct, ..SolveOptions::default() };
+        let options = Options { method: MethodName::Direct, ..Options::default() };
         let engine = Engine::new(system, analysis, None, options).unwrap();
         let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
         let clock = Clock::system();
@@ -599,7 +599,7 @@ mod tests {
         assert!(!solve.wants_work());
         for row in 0..2 {
             assert_eq!((solve.lane(), solve.stage()), (Lane::Short, Stage::Iterating));
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             delta.edit_rhs(row, Change::Add(1.0), None);
             let report = run(&mut solve, vec![SourcedDelta::new(delta, None)]);
             assert_eq!((report.accepted.updates, solve.is_converged()), (1, false));
@@ -616,7 +616,7 @@ mod tests {
             let system = gallery::diagonally_dominant(ORDER, entries, 3).unwrap();
             let analysis = Analysis::of(&system);
             let method = MethodName::GaussSeidel;
-            let options = SolveOptions { method, ..SolveOptions::default() };
+            let options = Options { method, ..Options::default() };
             let mut nonzeros = system.nonzeros();
             let engine = Engine::new(system, analysis, None, options).unwrap();
             let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
@@ -638,7 +638,7 @@ mod tests {
             };
             rest(&mut solve);
             for turn in 0..60 {
-                let mut delta = CostDelta::default();
+                let mut delta = Update::default();
                 for at in 0..50 {
                     let row = (turn * 7_919 + at * 104_729) % ORDER;
                     delta.edit_entry(row, (row * 31 + turn) % ORDER, Change::Add(1e-4), None);
@@ -666,11 +666,11 @@ mod tests {
         const BATCH: usize = 1 << 16;
         let system = gallery::diagonally_dominant(10, 50, 1).unwrap();
         let analysis = Analysis::of(&system);
-        let engine = Engine::new(system, analysis, None, SolveOptions::default()).unwrap();
+        let engine = Engine::new(system, analysis, None, Options::default()).unwrap();
         let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
         let clock = Clock::system();
         let named = |id: usize| {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             delta.edit_rhs(0, Change::Add(1.0), None);
             let key = UpdateKey::Id(id.to_string().into());
             let source = UpdateSource { node: "meter".to_owned(), key, sent_at: None };

@@ -19,12 +19,11 @@ mod reading;
 mod set_up;
 mod summary;
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::oneshot;
+use weir_solver::CancelToken;
 use weir_solver::advanced::Outcome;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
@@ -109,7 +108,7 @@ pub struct State {
     /// As the directory has it.
     told_bytes: u64,
     /// Tells workers that nobody wants what they make any more.
-    unwanted: Arc<AtomicBool>,
+    unwanted: CancelToken,
     opening: Option<Box<Opening>>,
 }
 
@@ -191,8 +190,8 @@ impl State {
         engine.limit_memory(solver_bytes_max);
         let summary = Summary::of(&engine);
         let mut engine = *engine;
-        let unwanted = Arc::<AtomicBool>::default();
-        engine.heed(Arc::clone(&unwanted));
+        let unwanted = CancelToken::new();
+        engine.heed(unwanted.clone());
         let solve = Solve::new(engine, stream.x_partial_max, stream.update_every);
         let solve = if stream.live { solve.live() } else { solve };
         let mut solve = if stream.verification_enabled { solve.checked() } else { solve };
@@ -457,7 +456,7 @@ impl State {
             },
             waiting_edits: self.log.waiting_edits_for_workers(),
             asked_at: self.now,
-            unwanted: Arc::clone(&self.unwanted),
+            unwanted: self.unwanted.clone(),
         })));
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::ids::{PublicKey, SessionId, SystemVersion};
 use crate::policy::durability::{Persistence, life_of};
@@ -53,7 +53,7 @@ impl Agents {
     /// Sends all reports, unless the session is gone before.
     pub async fn report(mut self, plan: AgentsPlan) {
         // The judge's `b` is 0 in the reported rows, so its residual there is `−A x`.
-        let mut cleared = CostDelta::default();
+        let mut cleared = Update::default();
         (0..ROWS.min(self.order)).for_each(|row| cleared.edit_rhs(row, Change::Set(0.0), None));
         self.known.change(&cleared);
         let mut honest: Vec<Option<Counted>> = (0..plan.honest).map(|_| None).collect();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::ids::{SessionId, UpdateKey, UpdateSource};
 use crate::policy::durability::{Persistence, life_of};
@@ -57,7 +57,7 @@ pub struct CostSender {
 
 /// An update that was sent.
 pub struct Sent {
-    delta: CostDelta,
+    delta: Update,
     /// The life of the session in which it was said last that it counts.
     confirmed_in: Option<u64>,
     /// It would outlast the process, so it was said.
@@ -126,7 +126,7 @@ impl CostSender {
     /// Reports a cost as a change of one that never was. It is sent once; whether it was refused shows in the
     /// states that follow.
     async fn contradict(&mut self) {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(self.draws.random_range(0..self.order), Change::Add(1.0), Some(f64::MAX));
         self.send_once("contradiction", delta).await;
     }
@@ -135,7 +135,7 @@ impl CostSender {
     async fn send_once(
         &self,
         what: &str,
-        delta: CostDelta,
+        delta: Update,
     ) -> Option<Result<CostVerdicts, CostsUnavailable>> {
         let process = self.machines.process().await;
         let update = SourcedDelta::new(delta, None);
@@ -326,8 +326,8 @@ impl CostSender {
         self.trace.note(self.clock.now(), &self.who, format!("update {} {what}", at + 1));
     }
 
-    fn draw(&mut self, plan: CostsPlan) -> CostDelta {
-        let mut delta = CostDelta::default();
+    fn draw(&mut self, plan: CostsPlan) -> Update {
+        let mut delta = Update::default();
         for _ in 0..plan.costs {
             let change = self.draw_magnitude(plan) * self.draws.random_range(-1.0..1.0);
             delta.edit_rhs(self.draw_row(plan), Change::Add(change), None);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use weir_solver::advanced::LinearSystem;
-use weir_solver::{BoundKind, Change, CostDelta, StatedBound};
+use weir_solver::{BoundKind, Change, StatedBound, Update};
 
 use crate::policy::invariants::Invariant;
 use crate::protocol::certificate::Digest;
@@ -42,7 +42,7 @@ impl KnownSystem {
     }
 
     /// Makes a change that the session has accepted.
-    pub fn change(&mut self, delta: &CostDelta) {
+    pub fn change(&mut self, delta: &Update) {
         let outcome = |change: Change, held: f64| match change {
             Change::Set(value) => value,
             Change::Add(added) => held + added,
@@ -292,7 +292,7 @@ mod tests {
         let system = gallery::resistor_grid(5, 3).unwrap();
         let before = KnownSystem::new(&system, 1e-8);
         let mut after = before.clone();
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(3, Change::Add(0.5), None);
         delta.edit_entry(2, 2, Change::Add(0.25), None);
         after.change(&delta);

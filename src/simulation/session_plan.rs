@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{FaultPlace, MemoryFault, XPartialMax};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions};
+use weir_solver::{MethodName, Options, PreconditionerName};
 
 use crate::policy::announcing::UpdateEvery;
 use crate::protocol::stream_options::StreamOptions;
@@ -250,12 +250,12 @@ impl SessionPlan {
     ///
     /// # Errors
     /// The first name or value that is wrong.
-    pub fn solve_options(&self) -> Result<SolveOptions, ScenarioError> {
+    pub fn solve_options(&self) -> Result<Options, ScenarioError> {
         let name = |fault| ScenarioError::Name { session: self.name.clone(), fault };
         let preconditioner: Option<PreconditionerName> =
             self.preconditioner.as_deref().map(str::parse).transpose().map_err(name)?;
-        let defaults = SolveOptions::default();
-        let options = SolveOptions {
+        let defaults = Options::default();
+        let options = Options {
             method: self.method.parse().map_err(name)?,
             preconditioner,
             tolerance: self.tolerance(),
@@ -273,7 +273,7 @@ impl SessionPlan {
 
     /// Part of `‖b‖` to which the residual is to fall.
     pub fn tolerance(&self) -> f64 {
-        self.tolerance.unwrap_or(SolveOptions::default().tolerance)
+        self.tolerance.unwrap_or(Options::default().tolerance)
     }
 
     /// What the client asks of its stream.

@@ -2,7 +2,7 @@
 //!
 //! Each adds 1 to a row of `b`, row after row. When all other updates count, `A x − b` shows how often each did.
 
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::policy::durability::{Persistence, life_of};
 use crate::policy::invariants::Invariant;
@@ -32,8 +32,8 @@ impl UnnamedUpdates {
     }
 
     /// The one to be sent next.
-    pub fn next(&self) -> CostDelta {
-        let mut delta = CostDelta::default();
+    pub fn next(&self) -> Update {
+        let mut delta = Update::default();
         delta.edit_rhs(self.outcomes.len() % self.order, Change::Add(1.0), None);
         delta
     }
@@ -64,12 +64,12 @@ impl UnnamedUpdates {
     ///
     /// # Errors
     /// One of them counts more or less often than its answer allows.
-    pub fn counted(&self, residual: &[f64], life: u64) -> Result<CostDelta, Fault> {
+    pub fn counted(&self, residual: &[f64], life: u64) -> Result<Update, Fault> {
         let must_count = |outcome: &&Outcome| match **outcome {
             Outcome::Accepted { life: accepted_in, is_kept } => is_kept || accepted_in == life,
             Outcome::Unknown | Outcome::Refused => false,
         };
-        let mut sum = CostDelta::default();
+        let mut sum = Update::default();
         for (row, left) in residual.iter().enumerate().take(self.outcomes.len()) {
             let sent = self.outcomes[row..].iter().step_by(self.order);
             let least = sent.clone().filter(must_count).count() as i64;

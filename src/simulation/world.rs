@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::{Either, join, select};
 use rand::RngExt;
 use tokio::task::{JoinError, JoinSet};
-use weir_solver::SolveOptions;
+use weir_solver::Options;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
 
@@ -180,7 +180,7 @@ struct Source {
     plan: SessionPlan,
     system: LinearSystem,
     analysis: Analysis,
-    options: SolveOptions,
+    options: Options,
     stream: StreamOptions,
 }
 

@@ -16,6 +16,7 @@ mod types;
 
 pub use sparse::system::CsrMatrix;
 pub use types::accuracy::{Accuracy, BoundKind, StatedBound};
-pub use types::options::{MethodName, PreconditionerName, SolveOptions, Sweep, UnknownName};
+pub use types::cancel::CancelToken;
+pub use types::options::{MethodName, Options, PreconditionerName, Sweep, UnknownName};
 pub use types::undetermined::{Freedom, Undetermined};
-pub use types::update::{Change, CostDelta};
+pub use types::update::{Change, Update};

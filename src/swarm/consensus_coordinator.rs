@@ -18,7 +18,7 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Recipient, SpawnHandle, WrapFuture,
 };
 use tokio::sync::oneshot;
-use weir_solver::CostDelta;
+use weir_solver::Update;
 use weir_solver::advanced::Replica;
 
 use crate::ids::{SessionId, SystemVersion};
@@ -71,7 +71,7 @@ pub struct ConsensusCoordinator {
     version: SystemVersion,
     /// That of the latest ballot.
     proposed: Option<SystemVersion>,
-    gathered: Vec<CostDelta>,
+    gathered: Vec<Update>,
     gathered_edits: usize,
     links: Vec<WitnessLink>,
     /// The last vote of each validator.
@@ -156,7 +156,7 @@ impl ConsensusCoordinator {
         self.tell(FromCoordinator::WantsState);
     }
 
-    fn accept(&mut self, deltas: Vec<CostDelta>, ctx: &mut Context<Self>) {
+    fn accept(&mut self, deltas: Vec<Update>, ctx: &mut Context<Self>) {
         let Some(replica) = &mut self.replica else { return };
         if deltas.iter().any(|delta| replica.apply(delta).is_err()) {
             // The session has compared with a value that nobody has sent: its memory is altered.

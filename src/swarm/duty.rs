@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::CostDelta;
+use weir_solver::Update;
 use weir_solver::advanced::Replica;
 
 use crate::ids::SystemVersion;
@@ -26,7 +26,7 @@ pub enum Duty {
 pub struct Updates {
     pub after: SystemVersion,
     #[serde(with = "packed")]
-    pub deltas: Vec<CostDelta>,
+    pub deltas: Vec<Update>,
 }
 
 /// An `x`, and what its owner claims of it.
@@ -65,13 +65,13 @@ mod packed {
     use serde::{Deserialize, Deserializer, Serializer, de, ser};
     use serde_bytes::ByteBuf;
 
-    use super::CostDelta;
+    use super::Update;
 
-    pub fn serialize<S: Serializer>(deltas: &[CostDelta], out: S) -> Result<S::Ok, S::Error> {
+    pub fn serialize<S: Serializer>(deltas: &[Update], out: S) -> Result<S::Ok, S::Error> {
         out.serialize_bytes(&postcard::to_stdvec(deltas).map_err(ser::Error::custom)?)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<CostDelta>, D::Error> {
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Update>, D::Error> {
         postcard::from_bytes(&ByteBuf::deserialize(from)?).map_err(de::Error::custom)
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message};
 use tokio::sync::oneshot;
-use weir_solver::CostDelta;
+use weir_solver::Update;
 use weir_solver::advanced::Replica;
 
 use crate::ids::{SessionId, SystemVersion};
@@ -127,7 +127,7 @@ impl Witness {
         let Updates { after, deltas } = updates;
         let mut copy = held.take_if(|held| held.version == *after).ok_or(Declined::NoCopy)?;
         let applied = match self.environment.makes(Mistake::MergesAdditions) {
-            true => copy.replica.apply(&CostDelta::merged(deltas.clone())),
+            true => copy.replica.apply(&Update::merged(deltas.clone())),
             false => deltas.iter().try_for_each(|delta| copy.replica.apply(delta)),
         };
         applied.map_err(|_| self.differs(session, *after))?;

@@ -26,7 +26,7 @@ use weir::swarm::message::Message;
 use weir::swarm::pieces::PieceReader;
 use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs, write_matrix, write_vector};
 use weir_solver::advanced::{Edit, Rows, assemble};
-use weir_solver::{Change, CostDelta, CsrMatrix};
+use weir_solver::{Change, CsrMatrix, Update};
 
 /// Keeps a run within memory, and reaches the limits themselves.
 const LIMITS: ReadLimits = ReadLimits { order_max: 1 << 20, entries_max: 1 << 20 };
@@ -186,7 +186,7 @@ fn assert_sound(update: &CostUpdate) {
     }
 }
 
-fn assert_finite(delta: &CostDelta) {
+fn assert_finite(delta: &Update) {
     fn check<Place>(edit: &Edit<Place>) {
         let (Change::Set(value) | Change::Add(value)) = edit.change;
         assert!(value.is_finite() && edit.old_value.is_none_or(f64::is_finite));

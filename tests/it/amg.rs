@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
 use weir_solver::preconditioner::amg::{AmgRefusal, Hierarchy, Symmetry};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions, gallery};
+use weir_solver::{MethodName, Options, PreconditionerName, gallery};
 
 use crate::support::{Solved, dense_solution, residual_norm, solve, system_of};
 
@@ -73,7 +73,7 @@ fn solved(system: &LinearSystem, symmetry: Symmetry, tolerance: f64) -> Solved {
         Symmetry::General => MethodName::Bicgstab,
     };
     let preconditioner = Some(PreconditionerName::Amg);
-    let options = SolveOptions { method, preconditioner, tolerance, ..SolveOptions::default() };
+    let options = Options { method, preconditioner, tolerance, ..Options::default() };
     solve(system.clone(), None, options).unwrap()
 }
 

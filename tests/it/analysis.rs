@@ -5,7 +5,7 @@ use weir_solver::advanced::analysis::{
     Analysis, Definiteness, DominanceKind, SYMMETRY_ROUNDING, StructuralRank, Verdict,
 };
 use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
-use weir_solver::{MethodName, SolveOptions};
+use weir_solver::{MethodName, Options};
 
 use crate::support::{grid, solve, system_of};
 
@@ -331,7 +331,7 @@ fn what_is_left_of_a_cancellation_is_no_asymmetry() {
     let system = system_of(&dense, vec![1.0; 3]);
     let found = Analysis::of(&system).symmetry;
     assert!(!found.values && found.up_to_rounding(), "{found:?}");
-    let options = SolveOptions { method: MethodName::Cg, ..SolveOptions::default() };
+    let options = Options { method: MethodName::Cg, ..Options::default() };
     assert!(matches!(solve(system, None, options).unwrap().outcome, Outcome::Converged { .. }));
 }
 

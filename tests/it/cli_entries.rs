@@ -86,8 +86,7 @@ fn entries_of_a_grid_agree_with_a_solve() {
     let path = written(&directory, &system);
     let output = weir(&[&path, "--entries", "5,9239", "--absolute-accuracy", "1e-4", "--json"]);
     let answer = document(&output);
-    let options =
-        weir_solver::SolveOptions { tolerance: 1e-12, ..weir_solver::SolveOptions::default() };
+    let options = weir_solver::Options { tolerance: 1e-12, ..weir_solver::Options::default() };
     let x = solve(system, None, options).unwrap().x;
     for (entry, index) in answer["entries"].as_array().unwrap().iter().zip([5, 9_239]) {
         let bound = entry["error_bound"]["absolute"].as_f64().unwrap();

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
-use weir_solver::{MethodName, SolveOptions};
+use weir_solver::{MethodName, Options};
 
 use crate::support::{Solved, solve};
 
@@ -53,7 +53,7 @@ fn a_large_arrow_needs_no_more_than_the_default_memory() {
     let x = vec![1.0; n];
     let system = entries.solved_by(&x);
     for method in [MethodName::Hybrid, MethodName::Direct] {
-        let options = SolveOptions { method, ..SolveOptions::default() };
+        let options = Options { method, ..Options::default() };
         assert_found(&solve(system.clone(), None, options).unwrap(), &x);
     }
 }
@@ -83,7 +83,7 @@ fn a_dense_row_that_fixes_a_singular_rest_is_kept() {
         entries.push(i, n - 1, 1.0);
     }
     let x: Vec<f64> = (0..n).map(|i| (i * 7 % 11) as f64 - 5.0).collect();
-    let options = SolveOptions { tolerance: 1e-12, ..SolveOptions::default() };
+    let options = Options { tolerance: 1e-12, ..Options::default() };
     assert_found(&solve(entries.solved_by(&x), None, options).unwrap(), &x);
 }
 
@@ -138,7 +138,7 @@ proptest! {
         let memory_bytes_max = 48 * 9 * system.nonzeros() as u64;
         prop_assert!(memory_bytes_max < 24 * (n * n) as u64);
         let method = MethodName::Direct;
-        let options = SolveOptions { method, memory_bytes_max, tolerance: 1e-13, ..Default::default() };
+        let options = Options { method, memory_bytes_max, tolerance: 1e-13, ..Default::default() };
         assert_found(&solve(system, None, options).unwrap(), &x);
     }
 }

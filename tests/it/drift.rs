@@ -6,14 +6,14 @@ use weir_solver::advanced::{
     Corrected, Correction, Engine, FaultPlace, LinearSystem, LiveEnd, LiveEngine, MemoryFault,
     Outcome, Step, StopReason,
 };
-use weir_solver::{Change, CostDelta, MethodName, PreconditionerName, SolveOptions, gallery};
+use weir_solver::{Change, MethodName, Options, PreconditionerName, Update, gallery};
 
 use crate::support::{grid, residual_norm};
 
 /// Beyond this a session is told that it drifts.
 const DRIFT: f64 = 0.1;
 
-fn engine(system: &LinearSystem, options: SolveOptions) -> Option<Engine> {
+fn engine(system: &LinearSystem, options: Options) -> Option<Engine> {
     let analysis = Analysis::of(system);
     Engine::new(system.clone(), analysis, None, options).ok()
 }
@@ -53,12 +53,12 @@ fn a_solve_that_works_as_it_should_is_never_called_adrift() {
             for preconditioner in [None, Some(PreconditionerName::None)] {
                 let tolerance = 1e-13;
                 let iterations_max = 3_000;
-                let options = SolveOptions {
+                let options = Options {
                     method,
                     preconditioner,
                     tolerance,
                     iterations_max,
-                    ..SolveOptions::default()
+                    ..Options::default()
                 };
                 let Some(mut engine) = engine(&system, options) else { continue };
                 solves += 1;
@@ -73,9 +73,9 @@ fn a_solve_that_works_as_it_should_is_never_called_adrift() {
     assert!(solves > 80, "{solves} solves");
 }
 
-fn cg(tolerance: f64) -> SolveOptions {
+fn cg(tolerance: f64) -> Options {
     let preconditioner = Some(PreconditionerName::None);
-    SolveOptions { method: MethodName::Cg, preconditioner, tolerance, ..SolveOptions::default() }
+    Options { method: MethodName::Cg, preconditioner, tolerance, ..Options::default() }
 }
 
 fn strike(place: FaultPlace, row: usize, by: f64) -> MemoryFault {
@@ -128,8 +128,7 @@ fn every_correction_of_an_overrelaxed_solve_that_changes_it_leads_to_the_solutio
         (Correction::OtherMethod, MethodName::Cg, PreconditionerName::Jacobi, None),
     ];
     for (correction, method, preconditioner, damping) in expected {
-        let options =
-            SolveOptions { method: MethodName::Jacobi, damping: 1.1, ..SolveOptions::default() };
+        let options = Options { method: MethodName::Jacobi, damping: 1.1, ..Options::default() };
         let mut engine = engine(&system, options).unwrap();
         go_on(&mut engine, |engine| engine.iteration() == 100);
         assert!(engine.is_judged_by_trend());
@@ -154,7 +153,7 @@ fn a_method_that_is_certain_to_converge_is_not_judged_by_its_trend() {
         (MethodName::GaussSeidel, 1.9, false),
         (MethodName::Cg, 1.0, false),
     ] {
-        let options = SolveOptions { method, damping, ..SolveOptions::default() };
+        let options = Options { method, damping, ..Options::default() };
         let engine = engine(&system, options).unwrap();
         assert_eq!(engine.is_judged_by_trend(), judged, "{method} {damping}");
     }
@@ -163,15 +162,15 @@ fn a_method_that_is_certain_to_converge_is_not_judged_by_its_trend() {
 #[test]
 fn a_method_that_was_asked_for_gives_way_only_where_it_may() {
     let system = gallery::cycle(150).unwrap();
-    let options = SolveOptions {
+    let options = Options {
         method: MethodName::Gmres,
         preconditioner: Some(PreconditionerName::None),
-        ..SolveOptions::default()
+        ..Options::default()
     };
     let mut alone = engine(&system, options.clone()).unwrap();
     let ended = go_on(&mut alone, |_| false);
     assert!(matches!(ended, Some(Outcome::Stopped(StopReason::Stagnated { .. }))), "{ended:?}");
-    let mut mended = engine(&system, SolveOptions { auto_correction: true, ..options }).unwrap();
+    let mut mended = engine(&system, Options { auto_correction: true, ..options }).unwrap();
     let mut cause = None;
     let ended = loop {
         match mended.step() {
@@ -199,7 +198,7 @@ fn a_system_that_was_altered_is_not_corrected_but_called_so() {
 }
 
 fn live(system: &LinearSystem) -> LiveEngine {
-    let mut engine = engine(system, SolveOptions::default()).unwrap();
+    let mut engine = engine(system, Options::default()).unwrap();
     go_on(&mut engine, |_| false);
     LiveEngine::of(engine).unwrap()
 }
@@ -224,7 +223,7 @@ fn settle(live: &mut LiveEngine) {
 }
 
 fn change(live: &mut LiveEngine, row: usize, by: f64) {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(row, Change::Add(by), None);
     live.apply(&delta).unwrap();
 }

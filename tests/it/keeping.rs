@@ -15,7 +15,7 @@ use weir::session::solve::{CostVerdict, SourcedDelta};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::Engine;
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::{Change, CostDelta, SolveOptions, gallery};
+use weir_solver::{Change, Options, Update, gallery};
 
 use crate::support::SharedStorage;
 
@@ -48,7 +48,7 @@ async fn a_session_outlives_the_failure_of_its_store_and_is_kept_again_as_a_whol
     let system = gallery::diagonally_dominant(100, 500, 2).unwrap();
     let mut rhs = system.rhs().to_vec();
     let analysis = Analysis::of(&system);
-    let engine = Engine::new(system, analysis, None, SolveOptions::default()).unwrap();
+    let engine = Engine::new(system, analysis, None, Options::default()).unwrap();
     let opened = node.open(NewSession {
         engine: Box::new(engine),
         stream: StreamOptions { live: true, ..StreamOptions::default() },
@@ -59,7 +59,7 @@ async fn a_session_outlives_the_failure_of_its_store_and_is_kept_again_as_a_whol
     let (session, mut frames) = (opened.session, opened.frames.unwrap());
     let mut version = 0;
     let mut add = async |row: usize| {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(row, Change::Add(1.5), None);
         rhs[row] += 1.5;
         version += 1;

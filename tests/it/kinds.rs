@@ -8,7 +8,7 @@ mod mixed;
 
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, Outcome, Step, StopReason};
-use weir_solver::{Freedom, MethodName, PreconditionerName, SolveOptions, Undetermined};
+use weir_solver::{Freedom, MethodName, Options, PreconditionerName, Undetermined};
 
 use crate::proof::exact;
 use crate::support::{Dense, Draws, system_of};
@@ -24,7 +24,7 @@ pub struct Said {
     pub undetermined: Vec<Undetermined>,
 }
 
-pub fn solve(system: LinearSystem, options: SolveOptions) -> Said {
+pub fn solve(system: LinearSystem, options: Options) -> Said {
     let analysis = Analysis::of(&system);
     let mut engine = Engine::new(system, analysis, None, options).expect("a method that suits");
     for _ in 0..20_000 {
@@ -108,7 +108,7 @@ fn values_held_by_a_penalty_of_any_size_leave_the_rest_right() {
             b[row] = penalty * draws.whole(20);
         }
         let (method, preconditioner) = methods[seed as usize % methods.len()];
-        let options = SolveOptions { method, preconditioner, ..SolveOptions::default() };
+        let options = Options { method, preconditioner, ..Options::default() };
         let said = solve(system_of(&a, b.clone()), options);
         let what = format!("seed {seed}, {method}, penalty {penalty:e}");
         let is_direct = matches!(method, MethodName::Hybrid | MethodName::Direct);
@@ -144,7 +144,7 @@ fn switches_that_are_closed_by_a_big_number_hide_neither_a_ground_nor_its_lack()
         let is_direct = seed % 2 == 0;
         let others = [MethodName::Cg, MethodName::Bicgstab, MethodName::Gmres];
         let method = if is_direct { MethodName::Hybrid } else { others[seed as usize / 2 % 3] };
-        let said = solve(system_of(&a, b.clone()), SolveOptions { method, ..Default::default() });
+        let said = solve(system_of(&a, b.clone()), Options { method, ..Default::default() });
         let what = format!("seed {seed}, {method}, {n} buses, grounded {is_grounded}, {lack}");
         let is_solved = matches!(said.outcome, Outcome::Converged { .. });
         if is_direct && !is_grounded {
@@ -197,7 +197,7 @@ fn iterative_methods_do_not_claim_what_closed_switches_hide() {
         let mut b: Vec<f64> = (0..n).map(|_| draws.whole(8) / 8.0).collect();
         b[0] += if is_held { closed } else { 0.0 };
         let method = [MethodName::Cg, MethodName::Bicgstab, MethodName::Gmres][seed as usize % 3];
-        let options = SolveOptions { method, iterations_max: 1_000, ..Default::default() };
+        let options = Options { method, iterations_max: 1_000, ..Default::default() };
         let said = solve(system_of(&a, b.clone()), options);
         if !matches!(said.outcome, Outcome::Converged { .. }) {
             continue;
@@ -233,7 +233,7 @@ fn steps_of_interior_point_methods_are_right_to_the_last_digits() {
         if exact::solution(&a.concat(), &b).is_none() {
             continue;
         }
-        let said = solve(system_of(&a, b.clone()), SolveOptions::default());
+        let said = solve(system_of(&a, b.clone()), Options::default());
         let what = format!("seed {seed}");
         assert!(matches!(said.outcome, Outcome::Converged { .. }), "{what}: {:?}", said.outcome);
         let error = error(&a, &b, &said.x);
@@ -272,7 +272,7 @@ fn islands_of_a_grid_are_named_and_the_rest_is_solved() {
             let excess: f64 = b[first..].iter().sum();
             expected.push(((first as u32..(first + size) as u32).collect::<Vec<_>>(), excess));
         }
-        let said = solve(system_of(&a, b.clone()), SolveOptions::default());
+        let said = solve(system_of(&a, b.clone()), Options::default());
         let what = format!("seed {seed}");
         let found: Vec<_> =
             said.undetermined.iter().map(|part| (part.unknowns.clone(), part.excess)).collect();
@@ -318,7 +318,7 @@ fn matrices_without_one_or_two_ranks_have_a_solution_of_least_norm() {
         let known: Vec<f64> = (0..n).map(|_| draws.whole(4)).collect();
         let mut b: Vec<f64> = a.iter().map(|row| dot(row, &known)).collect();
         let what = format!("seed {seed}, order {n}, rank {rank}");
-        let said = solve(system_of(&a, b.clone()), SolveOptions::default());
+        let said = solve(system_of(&a, b.clone()), Options::default());
         assert!(matches!(said.outcome, Outcome::Converged { .. }), "{what}: {:?}", said.outcome);
         let found = &said.undetermined;
         assert!(found.len() >= n - rank, "{what}: {found:?}, A = {a:?}, b = {b:?}");
@@ -341,7 +341,7 @@ fn matrices_without_one_or_two_ranks_have_a_solution_of_least_norm() {
             }
         }
         b[n - 1] += 1.0;
-        let said = solve(system_of(&a, b), SolveOptions::default());
+        let said = solve(system_of(&a, b), Options::default());
         let is_refused = matches!(said.outcome, Outcome::Stopped(StopReason::Inconsistent { .. }));
         assert!(is_refused, "{what}: {:?} of a sum that does not add up", said.outcome);
     }
@@ -353,7 +353,7 @@ fn what_known_matrices_leave_open_is_told_each_for_itself() {
         let a: Dense = a.iter().map(|row| row.to_vec()).collect();
         let b: Vec<f64> = a.iter().map(|row| row.iter().sum()).collect();
         for rhs in [b, vec![0.0; a.len()]] {
-            let said = solve(system_of(&a, rhs), SolveOptions::default());
+            let said = solve(system_of(&a, rhs), Options::default());
             let is_solved = matches!(said.outcome, Outcome::Converged { .. });
             assert!(is_solved || said.error_at_most.is_infinite(), "{a:?}: {:?}", said.outcome);
             let told: Vec<&[u32]> =
@@ -408,7 +408,7 @@ fn every_method_tells_a_balanced_grid_from_one_that_is_not() {
         let lack = if draws.below(2) == 0 { 0.0 } else { 0.125 };
         b[n - 1] += lack;
         let method = MethodName::ALL[seed as usize % MethodName::ALL.len()];
-        let options = SolveOptions { method, ..SolveOptions::default() };
+        let options = Options { method, ..Options::default() };
         let said = solve(system_of(&a, b.clone()), options);
         let what = format!("seed {seed}, {method}, {n} buses, {lack} too much");
         match &said.outcome {
@@ -440,7 +440,7 @@ fn a_large_network_of_one_way_links_is_no_less_solvable_than_a_small_one() {
         }
     }
     let arrays = MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values };
-    let said = solve(LinearSystem::assemble(n, n, arrays, b).unwrap(), SolveOptions::default());
+    let said = solve(LinearSystem::assemble(n, n, arrays, b).unwrap(), Options::default());
     assert!(matches!(said.outcome, Outcome::Converged { .. }), "{:?}", said.outcome);
     let shift = said.x[0] - y(0);
     let off = said.x.iter().enumerate().map(|(at, x)| (x - y(at) - shift).abs());
@@ -474,7 +474,7 @@ fn undiscounted_chains_have_a_solution_just_where_what_is_visited_for_ever_balan
         let odd = draws.below(n);
         b[odd] += 1.0;
         let what = format!("seed {seed}, {odd} of {left_for_good} + {for_ever}, A = {a:?}");
-        let said = solve(system_of(&a, b.clone()), SolveOptions::default());
+        let said = solve(system_of(&a, b.clone()), Options::default());
         let parts: Vec<Freedom> = said.undetermined.iter().map(|part| part.freedom).collect();
         assert_eq!(parts, [Freedom::Constant], "{what}");
         match &said.outcome {
@@ -506,7 +506,7 @@ fn matrices_of_rates_are_singular_once_however_different_their_rates() {
         }
         let known: Vec<f64> = (0..n).map(|_| draws.whole(4)).collect();
         let b = a.iter().map(|row| row.iter().zip(&known).map(|(a, x)| a * x).sum()).collect();
-        let said = solve(system_of(&a, b), SolveOptions::default());
+        let said = solve(system_of(&a, b), Options::default());
         let is_solved = matches!(said.outcome, Outcome::Converged { .. });
         assert_eq!((is_solved, said.undetermined.len()), (true, 1), "seed {seed}, {n} states");
     }
@@ -522,7 +522,7 @@ fn a_matrix_that_is_singular_once_and_nearly_so_again_is_solved() {
         vec![0.0, 0.0, 1.0, 1.0 + 1e-11],
     ];
     let b = vec![2.0, 2.0, 2.0, 2.0 + 1e-11];
-    let said = solve(system_of(&a, b.clone()), SolveOptions::default());
+    let said = solve(system_of(&a, b.clone()), Options::default());
     assert!(matches!(said.outcome, Outcome::Converged { .. }), "{:?}", said.outcome);
     assert_solved(&a, &b, &said.x, 1e-8, "twice nearly singular");
     assert_eq!(said.undetermined.len(), 1, "{:?}", said.undetermined);
@@ -534,7 +534,7 @@ fn singular_systems_at_the_ends_of_the_range_are_answered_too() {
     for size in [1e-300, 1e-40, 1e40, 1e307, 1e308] {
         let a: Dense = vec![vec![size, -size], vec![-size, size]];
         let system = system_of(&a, vec![size / 4.0, -size / 4.0]);
-        let said = solve(system, SolveOptions::default());
+        let said = solve(system, Options::default());
         let is_singular = matches!(
             said.outcome,
             Outcome::Converged { .. }
@@ -554,7 +554,7 @@ fn a_guess_that_leaves_a_small_row_does_not_spoil_a_factorisation() {
     let system = system_of(&vec![vec![3e12, 0.0], vec![0.0, 1.0]], vec![1e12, 1.0]);
     let analysis = Analysis::of(&system);
     let guess = Some(vec![0.333333333, 0.0]);
-    let options = SolveOptions { method: MethodName::Direct, ..SolveOptions::default() };
+    let options = Options { method: MethodName::Direct, ..Options::default() };
     let mut engine = Engine::new(system, analysis, guess, options).unwrap();
     let outcome = loop {
         if let Step::Finished(outcome) = engine.step() {

@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use weir_solver::advanced::{DeltaMember, EditFault, LinearSystem, LiveSystem, MatrixArrays};
 use weir_solver::live::{Ground, LiveFault, RelaxationEnd, RelaxationProof, RelaxationRefusal};
-use weir_solver::{Change, CostDelta, gallery};
+use weir_solver::{Change, Update, gallery};
 
 const NO_LIMIT: u64 = u64::MAX;
 
@@ -101,9 +101,9 @@ impl Model {
 }
 
 /// The delta without the comparisons of values that an edit before it has touched.
-fn comparing_only_once(delta: &CostDelta, touched: &mut BTreeSet<(usize, usize)>) -> CostDelta {
+fn comparing_only_once(delta: &Update, touched: &mut BTreeSet<(usize, usize)>) -> Update {
     const RHS: usize = usize::MAX;
-    let mut once = CostDelta::default();
+    let mut once = Update::default();
     for edit in delta.rhs() {
         let is_first = touched.insert((edit.place.row, RHS));
         once.edit_rhs(edit.place.row, edit.change, edit.old_value.filter(|_| is_first));
@@ -133,8 +133,8 @@ impl Draws {
     }
 
     /// A delta of a few edits of every kind, and its effect on the model.
-    fn mixed_delta(&mut self, model: &mut Model) -> CostDelta {
-        let mut delta = CostDelta::default();
+    fn mixed_delta(&mut self, model: &mut Model) -> Update {
+        let mut delta = Update::default();
         for _ in 0..1 + self.below(6) {
             let row = self.below(model.n);
             if self.below(3) == 0 {
@@ -221,7 +221,7 @@ fn assert_same_matrix(live: &LiveSystem, model: &Model) {
 fn the_norm_follows_a_change_that_leaves_nothing_of_a_row() {
     let system = gallery::diagonally_dominant(50, 200, 1).unwrap();
     let mut live = LiveSystem::new(system, &[0.0; 50], 1e-9, 1_000).unwrap();
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(7, Change::Set(0.0), None);
     live.apply(&delta).unwrap();
     let left = (0..50).map(|row| live.residual(row).powi(2)).sum::<f64>().sqrt();
@@ -267,7 +267,7 @@ fn the_overlay_is_merged_by_itself_and_memory_stays_below_its_bound() {
     let (mut merges, mut overlaid) = (0, 0);
     for _ in 0..6_000 {
         let (row, col) = (draws.below(n), draws.below(n));
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_entry(row, col, Change::Set(1e-3), None);
         live.apply(&delta).unwrap();
         model.entries.insert((row, col), 1e-3);
@@ -288,11 +288,11 @@ fn a_delta_with_any_fault_changes_nothing() {
     let held = system.rows().diagonal(4).unwrap();
     let mut live = live(system, &[0.5; 50], 1e-9);
     let before = format!("{live:?}");
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(3, Change::Add(1.0), None);
     delta.edit_entry(4, 4, Change::Set(9.0), Some(held));
     delta.edit_entry(7, 9, Change::Set(2.0), None);
-    type Spoil = fn(&mut CostDelta);
+    type Spoil = fn(&mut Update);
     let cases: [(Spoil, DeltaMember, usize, EditFault); 6] = [
         (
             |delta| delta.edit_rhs(50, Change::Set(0.0), None),
@@ -353,7 +353,7 @@ fn a_delta_with_any_fault_changes_nothing() {
 fn a_matrix_takes_as_many_new_entries_as_it_may_and_not_one_more() {
     let system = gallery::diagonally_dominant(20, 20, 5).unwrap();
     let mut live = LiveSystem::new(system, &[0.0; 20], 1e-9, 22).unwrap();
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_entry(0, 3, Change::Set(1.0), None);
     delta.edit_entry(0, 2, Change::Set(1.0), None);
     delta.edit_entry(0, 1, Change::Set(1.0), None);
@@ -389,7 +389,7 @@ fn check_storm(n: usize, entries: usize, seed: u64, by_push: bool) {
     let mut live = live(system, &vec![0.0; n], threshold);
     let mut draws = Draws::seeded(seed);
     for _ in 0..40 {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         for _ in 0..draws.below(5) {
             let (row, number) = (draws.below(n), draws.number());
             delta.edit_rhs(row, Change::Add(number), None);
@@ -445,7 +445,7 @@ fn relaxation_of_everything_settles_a_large_system_with_and_without_an_overlay()
     let mut live = LiveSystem::new(system, &vec![0.0; n], 1e-9, 1 << 20).unwrap();
     let mut steps = vec![];
     for turn in 0..2 {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         for row in 0..n / 10 {
             delta.edit_rhs(row * 7 % n, Change::Add(1.0), None);
             let beside = (row * 7 + 13) % n;
@@ -490,7 +490,7 @@ fn a_hub_that_blows_the_budget_leaves_a_valid_state() {
     let system = LinearSystem::assemble(n, n, arrays, vec![0.0; n]).unwrap();
     let mut model = Model::of(&system);
     let mut live = live(system, &vec![0.0; n], 1e-9);
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(0, Change::Add(1.0), None);
     delta.edit_rhs(1, Change::Add(1.0), None);
     model.b[0] = 1.0;
@@ -517,14 +517,14 @@ fn nothing_is_relaxed_on_a_licence_for_another_version_of_the_matrix() {
     let system = gallery::diagonally_dominant(30, 100, 5).unwrap();
     let mut live = live(system, &[0.0; 30], 1e-9);
     let relaxation_proof = relaxation_proof(&live);
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(0, Change::Set(4.0), None);
     live.apply(&delta).unwrap();
     assert!(
         live.push(&relaxation_proof, 10).is_ok(),
         "b is not what the relaxation_proof is about"
     );
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_entry(0, 0, Change::Set(1e-3), None);
     live.apply(&delta).unwrap();
     let refusal = RelaxationRefusal::Stale { licensed: 0, held: 1 };
@@ -598,7 +598,7 @@ fn a_giant_that_comes_and_goes_is_measured_before_the_state_is_called_settled() 
     let mut live = live(system, &[0.0; 100], 1e-9);
     let relaxation_proof = relaxation_proof(&live);
     for value in [1e12, 0.25] {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(17, Change::Set(value), None);
         live.apply(&delta).unwrap();
         model.b[17] = value;
@@ -622,7 +622,7 @@ fn an_entry_that_was_a_giant_for_a_while_takes_no_digits_along() {
     let x: Vec<f64> = (0..60).map(|row| 1.0 / (1.0 + row as f64)).collect();
     let mut live = live(system, &x, 1e-9);
     for value in [1e30, -3e25, 0.5, -1e30, 0.0, 1e-300] {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_entry(3, 9, Change::Set(value), None);
         delta.edit_rhs(5, Change::Set(value), None);
         live.apply(&delta).unwrap();
@@ -641,7 +641,7 @@ fn a_residual_beyond_all_numbers_is_said_and_healed() {
     let mut model = Model::of(&system);
     let mut live = live(system, &[1e300, 1.0], 1e-9);
     let mut set = |live: &mut LiveSystem, value| {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_entry(1, 0, Change::Set(value), None);
         live.apply(&delta).unwrap();
         model.entries.insert((1, 0), value);
@@ -702,12 +702,12 @@ proptest! {
             pending.push(comparing_only_once(&delta, &mut touched));
             // Merged sums are rounded otherwise than one by one: a sender learns what is held now.
             if draws.below(3) > 0 {
-                live.apply(&CostDelta::merged(pending.drain(..))).unwrap();
+                live.apply(&Update::merged(pending.drain(..))).unwrap();
                 prop_assert!(model.catch_up(&live) <= 1e-14 * scale.max(8.0));
                 touched.clear();
             }
         }
-        live.apply(&CostDelta::merged(pending)).unwrap();
+        live.apply(&Update::merged(pending)).unwrap();
         prop_assert!(model.catch_up(&live) <= 1e-14 * scale.max(8.0));
         let (expected, size) = model.residual(&x);
         for row in 0..n {

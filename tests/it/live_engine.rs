@@ -18,8 +18,7 @@ use weir_solver::advanced::{
     SolvedAnew, Step,
 };
 use weir_solver::{
-    BoundKind, Change, CostDelta, MethodName, PreconditionerName, SolveOptions, StatedBound,
-    gallery,
+    BoundKind, Change, MethodName, Options, PreconditionerName, StatedBound, Update, gallery,
 };
 
 use crate::support::{Dense, Draws, dense_solution, system_of};
@@ -44,12 +43,12 @@ impl Model {
         Self { a, b: system.rhs().to_vec() }
     }
 
-    fn set_entry(&mut self, delta: &mut CostDelta, row: usize, col: usize, value: f64) {
+    fn set_entry(&mut self, delta: &mut Update, row: usize, col: usize, value: f64) {
         delta.edit_entry(row, col, Change::Set(value), Some(self.a[row][col]));
         self.a[row][col] = value;
     }
 
-    fn set_rhs(&mut self, delta: &mut CostDelta, row: usize, value: f64) {
+    fn set_rhs(&mut self, delta: &mut Update, row: usize, value: f64) {
         delta.edit_rhs(row, Change::Set(value), Some(self.b[row]));
         self.b[row] = value;
     }
@@ -85,7 +84,7 @@ impl Model {
     }
 }
 
-fn solved(system: LinearSystem, options: SolveOptions) -> LiveEngine {
+fn solved(system: LinearSystem, options: Options) -> LiveEngine {
     let analysis = Analysis::of(&system);
     let mut engine = Engine::new(system, analysis, None, options).expect("a method that fits");
     while !matches!(engine.step(), Step::Finished(_)) {}
@@ -93,12 +92,12 @@ fn solved(system: LinearSystem, options: SolveOptions) -> LiveEngine {
 }
 
 fn of_method(system: LinearSystem, method: MethodName) -> LiveEngine {
-    solved(system, SolveOptions { method, ..SolveOptions::default() })
+    solved(system, Options { method, ..Options::default() })
 }
 
 /// Solved by `hybrid` without the update tolerance, so that relaxation may work beside a factorization.
 fn relaxable(system: LinearSystem) -> LiveEngine {
-    solved(system, SolveOptions { update_tolerance: 0.0, ..SolveOptions::default() })
+    solved(system, Options { update_tolerance: 0.0, ..Options::default() })
 }
 
 /// Works as the governor says, with a clock that charges a nanosecond an entry; returns why nobody
@@ -182,9 +181,9 @@ fn dominant(n: usize, draws: &mut Draws) -> LinearSystem {
 }
 
 /// One delta of a few edits of every kind, and its effect on the model.
-fn mixed_delta(draws: &mut Draws, model: &mut Model) -> CostDelta {
+fn mixed_delta(draws: &mut Draws, model: &mut Model) -> Update {
     let n = model.b.len();
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     for _ in 0..1 + draws.below(3) {
         let (row, col) = (draws.below(n), draws.below(n));
         let held = model.a[row][col];
@@ -249,7 +248,7 @@ fn every_engine_alone_settles_what_it_offers() {
         let mut model = Model::of(&system);
         let mut live = relaxable(system);
         for step in 0..50 {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             let row = draws.below(60);
             model.set_rhs(&mut delta, row, draws.number());
             let (row, value) = (draws.below(60), 0.01 * draws.number());
@@ -272,7 +271,7 @@ fn crowds_are_settled_by_their_norm_and_what_they_leave_is_served_with_the_next_
     let mut live = of_method(system, MethodName::GaussSeidel);
     let (mut pauses, mut left, mut ends) = (0, 0, 0);
     for round in 0..40 {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         // Everything, a third, and one row beside what was left.
         let count = [N, N / 3, 1][round % 3];
         for row in 0..count {
@@ -309,7 +308,7 @@ fn a_right_hand_side_that_vanishes_has_the_solution_zero_and_comes_back() {
     let mut model = Model::of(&system);
     let mut live = of_method(system, MethodName::Hybrid);
     let mut governor = Governor::default();
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     (0..30).for_each(|row| model.set_rhs(&mut delta, row, 0.0));
     live.apply(&delta).unwrap();
     assert!(!live.is_settled());
@@ -318,7 +317,7 @@ fn a_right_hand_side_that_vanishes_has_the_solution_zero_and_comes_back() {
     assert_eq!(live.copy_x(), vec![0.0; 30]);
     let exact = StatedBound { kind: BoundKind::Proven, absolute: 0.0, relative: Some(0.0) };
     assert_eq!(live.error_bound(), exact);
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     model.set_rhs(&mut delta, 4, 1e-3);
     live.apply(&delta).unwrap();
     assert!(!live.is_settled());
@@ -334,7 +333,7 @@ fn a_state_that_was_settled_for_a_large_right_hand_side_is_not_for_a_small_one()
     let mut live = of_method(system, MethodName::Hybrid);
     let mut governor = Governor::default();
     for factor in [1e3, 1e-6, 0.97, 1e5, 1e-3] {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         for row in 0..40 {
             let value = model.b[row] * factor;
             model.set_rhs(&mut delta, row, value);
@@ -349,7 +348,7 @@ fn a_state_that_was_settled_for_a_large_right_hand_side_is_not_for_a_small_one()
 
 fn forced(method: MethodName, edits: &[(usize, usize, f64)]) -> LiveEnd {
     let mut live = of_method(gallery::poisson_2d(8, 1).unwrap(), method);
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     for &(row, col, value) in edits {
         delta.edit_entry(row, col, Change::Set(value), None);
     }
@@ -357,7 +356,7 @@ fn forced(method: MethodName, edits: &[(usize, usize, f64)]) -> LiveEnd {
     let end = settle_by(&mut live, EngineName::Iteration, 1_000_000);
     assert!(live.offers().iter().all(|offer| offer.engine != EngineName::Iteration));
     // What is mended is taken up again.
-    let mut mended = CostDelta::default();
+    let mut mended = Update::default();
     for &(row, col, _) in edits {
         let value = if row == col { 4.0 } else { -1.0 };
         mended.edit_entry(row, col, Change::Set(value), None);
@@ -429,7 +428,7 @@ fn check_indefinite_grid(name: &str, steps: usize) {
     let mut draws = Draws::seeded(11);
     let (mut by_path, mut by_others) = (0, 0);
     for step in 0..steps {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         let row = draws.below(n);
         let held = live.live().rhs()[row];
         delta.edit_rhs(row, Change::Set(held + 0.1 * draws.number()), None);
@@ -478,7 +477,7 @@ fn a_hub_that_blows_the_budget_of_a_push_falls_through() {
     }
     let mut spent = vec![];
     for step in 0..60 {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(hub, Change::Add(if step % 2 == 0 { 1e-2 } else { -1e-2 }), None);
         live.apply(&delta).unwrap();
         let mut entries = 0;
@@ -510,7 +509,7 @@ fn a_matrix_that_turns_singular_ends_by_type_and_is_solved_when_it_is_mended() {
         let mut governor = Governor::default();
         // Two equal rows with different right-hand sides, then a row of zeros.
         for row in [third.clone(), vec![0.0; n]] {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             (0..n).for_each(|col| model.set_entry(&mut delta, 4, col, row[col]));
             model.set_rhs(&mut delta, 3, 1.0);
             model.set_rhs(&mut delta, 4, -1.0);
@@ -520,7 +519,7 @@ fn a_matrix_that_turns_singular_ends_by_type_and_is_solved_when_it_is_mended() {
             assert!(live.copy_x().iter().all(|x| x.is_finite()));
             assert_eq!(live.error_bound().kind, BoundKind::None);
         }
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         (0..n).for_each(|col| model.set_entry(&mut delta, 4, col, fourth[col]));
         live.apply(&delta).unwrap();
         assert_eq!(settle(&mut live, &mut governor), None, "n = {n}");
@@ -533,10 +532,10 @@ fn a_tolerance_below_rounding_settles_at_the_rounding_floor() {
     let mut draws = Draws::seeded(9);
     let system = dominant(300, &mut draws);
     let mut model = Model::of(&system);
-    let options = SolveOptions { tolerance: 1e-17, ..SolveOptions::default() };
+    let options = Options { tolerance: 1e-17, ..Options::default() };
     let mut live = solved(system, options);
     let mut governor = Governor::default();
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     model.set_rhs(&mut delta, 7, 0.25);
     live.apply(&delta).unwrap();
     assert_eq!(settle(&mut live, &mut governor), None);
@@ -556,10 +555,9 @@ fn factors_and_preconditioners_that_wear_out_change_no_answer() {
         let mut draws = Draws::seeded(10);
         let system = dominant(150, &mut draws);
         let mut model = Model::of(&system);
-        let mut live =
-            solved(system, SolveOptions { method, preconditioner, ..Default::default() });
+        let mut live = solved(system, Options { method, preconditioner, ..Default::default() });
         for step in 0..120 {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             for _ in 0..8 {
                 // Rows grow with their diagonals, until nothing is left of what was factorised.
                 let (row, col) = (draws.below(150), draws.below(150));
@@ -586,7 +584,7 @@ fn growth_of_the_matrix_is_bounded() {
     let mut refused = None;
     'all: for row in 0..100 {
         for col in 0..100 {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             delta.edit_entry(row, col, Change::Add(1e-6), None);
             if let Err(faults) = live.apply(&delta) {
                 refused = Some(faults[0].fault);
@@ -608,7 +606,7 @@ fn changes_on_the_way_of_a_method_are_worked_in_by_its_next_run() {
     let mut is_settled = false;
     for step in 0..600 {
         if step < 200 {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             let row = draws.below(model.b.len());
             let value = model.b[row] + draws.number();
             model.set_rhs(&mut delta, row, value);
@@ -632,7 +630,7 @@ fn a_live_engine_takes_over_a_solve_that_is_still_iterating() {
     let model = Model::of(&system);
     for (method, steps) in [(MethodName::Cg, 5), (MethodName::Gmres, 7), (MethodName::Hybrid, 1)] {
         let analysis = Analysis::of(&system);
-        let options = SolveOptions { method, ..SolveOptions::default() };
+        let options = Options { method, ..Options::default() };
         let mut engine = Engine::new(system.clone(), analysis, None, options).unwrap();
         (0..steps).for_each(|_| drop(engine.step()));
         let mut live = LiveEngine::of(engine).unwrap();

@@ -13,7 +13,7 @@ use weir::session::solve::{CostVerdict, SourcedDelta};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{EditFault, Engine, LinearSystem, XPartialMax};
-use weir_solver::{BoundKind, Change, CostDelta, MethodName, SolveOptions, gallery};
+use weir_solver::{BoundKind, Change, MethodName, Options, Update, gallery};
 
 use crate::support::{dense_of, dense_solution};
 
@@ -36,7 +36,7 @@ impl Judge {
 }
 
 pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
-    let options = SolveOptions { method, tolerance: TOLERANCE, ..SolveOptions::default() };
+    let options = Options { method, tolerance: TOLERANCE, ..Options::default() };
     let analysis = Analysis::of(&system);
     let engine = Engine::new(system, analysis, None, options).unwrap();
     let stream =
@@ -50,13 +50,13 @@ pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
 }
 
 pub fn cost(row: usize, added: f64) -> SourcedDelta {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(row, Change::Add(added), None);
     SourcedDelta::new(delta, None)
 }
 
 fn entry(row: usize, col: usize, value: f64, old_value: Option<f64>) -> SourcedDelta {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_entry(row, col, Change::Set(value), old_value);
     SourcedDelta::new(delta, None)
 }
@@ -175,7 +175,7 @@ async fn a_change_is_applied_as_a_whole_or_not_at_all_and_once() {
     let (session, mut listener) = Listener::new(opened, 40);
     listener.until_converged(0).await;
 
-    let mut half_bad = CostDelta::default();
+    let mut half_bad = Update::default();
     half_bad.edit_rhs(0, Change::Add(1.0), None);
     half_bad.edit_rhs(40, Change::Add(1.0), None);
     let half_bad = SourcedDelta::new(half_bad, None);

@@ -1,25 +1,22 @@
 //! What a mathematician expects of every method: the right answer, or a typed reason why not.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use MethodName::{Bicgstab, Cg, Direct, GaussSeidel, Gmres, Hybrid, Jacobi};
 use proptest::prelude::*;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{
     Engine, LinearSystem, MatrixArrays, Outcome, Refusal, Step, StopReason,
 };
-use weir_solver::{MethodName, PreconditionerName, SolveOptions, Sweep, gallery};
+use weir_solver::{CancelToken, MethodName, Options, PreconditionerName, Sweep, gallery};
 
 use crate::proof::exact;
 use crate::support::{Dense, dense_solution, residual_norm, solve, system_of};
 
-fn with(method: MethodName) -> SolveOptions {
-    SolveOptions { method, ..Default::default() }
+fn with(method: MethodName) -> Options {
+    Options { method, ..Default::default() }
 }
 
 /// Solves and, when the engine claims convergence, holds it to its word.
-fn outcome_of(dense: &Dense, rhs: &[f64], options: SolveOptions) -> Result<Outcome, Refusal> {
+fn outcome_of(dense: &Dense, rhs: &[f64], options: Options) -> Result<Outcome, Refusal> {
     let system = system_of(dense, rhs.to_vec());
     let solved = solve(system.clone(), None, options.clone())?;
     assert!(solved.x.iter().all(|x| x.is_finite()), "x must stay finite: {:?}", solved.outcome);
@@ -42,7 +39,7 @@ fn outcome_of(dense: &Dense, rhs: &[f64], options: SolveOptions) -> Result<Outco
     Ok(solved.outcome)
 }
 
-fn assert_solves(dense: &Dense, rhs: &[f64], options: SolveOptions) {
+fn assert_solves(dense: &Dense, rhs: &[f64], options: Options) {
     let name = format!("{:?} {:?}", options.method, options.preconditioner);
     let outcome = outcome_of(dense, rhs, options.clone()).expect(&name);
     assert!(matches!(outcome, Outcome::Converged { .. }), "{name}: {outcome:?}");
@@ -54,7 +51,7 @@ fn assert_solves(dense: &Dense, rhs: &[f64], options: SolveOptions) {
     }
 }
 
-fn stop_code(dense: &Dense, rhs: &[f64], options: SolveOptions) -> &'static str {
+fn stop_code(dense: &Dense, rhs: &[f64], options: Options) -> &'static str {
     match outcome_of(dense, rhs, options).expect("no refusal") {
         Outcome::Converged { .. } => "converged",
         Outcome::Stopped(reason) => reason.code(),
@@ -81,11 +78,11 @@ fn every_method_solves_a_dominant_chain() {
     for method in MethodName::ALL {
         assert_solves(&chain(40, 0.5), &[1.0; 40], with(method));
     }
-    let symmetric = SolveOptions { sweep: Sweep::Symmetric, damping: 1.3, ..with(GaussSeidel) };
+    let symmetric = Options { sweep: Sweep::Symmetric, damping: 1.3, ..with(GaussSeidel) };
     assert_solves(&chain(40, 0.5), &[1.0; 40], symmetric);
     for method in [Cg, Bicgstab, Gmres] {
         for name in PreconditionerName::ALL {
-            let options = SolveOptions { preconditioner: Some(name), ..with(method) };
+            let options = Options { preconditioner: Some(name), ..with(method) };
             assert_solves(&chain(40, 0.0), &[1.0; 40], options);
         }
     }
@@ -135,7 +132,7 @@ fn an_exact_guess_needs_no_iteration() {
 #[test]
 fn five_iterations_are_five_and_end_typed() {
     for method in [Jacobi, GaussSeidel, Cg, Bicgstab, Gmres] {
-        let options = SolveOptions {
+        let options = Options {
             iterations_max: 5,
             preconditioner: match method {
                 Cg | Bicgstab | Gmres => Some(PreconditionerName::Jacobi),
@@ -182,7 +179,7 @@ fn methods_that_divide_by_the_diagonal_refuse_a_zero_there() {
 fn cg_meets_negative_curvature_on_an_indefinite_matrix() {
     let indefinite = vec![vec![2.0, 1.9, 1.9], vec![1.9, 2.0, -1.9], vec![1.9, -1.9, 2.0]];
     for name in PreconditionerName::ALL {
-        let options = SolveOptions { preconditioner: Some(name), ..with(Cg) };
+        let options = Options { preconditioner: Some(name), ..with(Cg) };
         // Multigrid refuses entries that are mostly positive before it knows.
         let is_multigrid = name == PreconditionerName::Amg;
         let expected = if is_multigrid { "unsuited_preconditioner" } else { "indefinite" };
@@ -227,9 +224,9 @@ fn gmres_with_one_vector_stagnates_on_a_cyclic_shift_and_with_n_solves_it() {
     let mut rhs = vec![0.0; 12];
     rhs[0] = 1.0;
     let none = Some(PreconditionerName::None);
-    let short = SolveOptions { restart: 1, preconditioner: none, ..with(Gmres) };
+    let short = Options { restart: 1, preconditioner: none, ..with(Gmres) };
     assert_eq!(stop_code(&cyclic_shift(12), &rhs, short), "stagnated");
-    let whole = SolveOptions { restart: 12, preconditioner: none, ..with(Gmres) };
+    let whole = Options { restart: 12, preconditioner: none, ..with(Gmres) };
     assert_solves(&cyclic_shift(12), &rhs, whole);
 }
 
@@ -275,7 +272,7 @@ fn a_tolerance_below_rounding_converges_to_the_rounding_floor() {
     for method in [Jacobi, GaussSeidel, Cg, Gmres, Direct, Hybrid] {
         let dense =
             if matches!(method, Jacobi | GaussSeidel) { chain(60, 0.2) } else { chain(60, 0.0) };
-        let options = SolveOptions { tolerance: 1e-19, ..with(method) };
+        let options = Options { tolerance: 1e-19, ..with(method) };
         let outcome = outcome_of(&dense, &rhs, options).unwrap();
         let Outcome::Converged { residual_norm } = outcome else { panic!("{method}: {outcome:?}") };
         assert!(residual_norm < 1e-10, "{method}");
@@ -330,19 +327,12 @@ fn a_wide_spread_of_row_sizes_is_survived() {
 fn a_useless_preconditioner_is_refused() {
     for method in [Jacobi, GaussSeidel, Direct] {
         let ilu = Some(PreconditionerName::Ilu);
-        let refusal = outcome_of(
-            &chain(3, 1.0),
-            &[1.0; 3],
-            SolveOptions { preconditioner: ilu, ..with(method) },
-        );
+        let refusal =
+            outcome_of(&chain(3, 1.0), &[1.0; 3], Options { preconditioner: ilu, ..with(method) });
         let preconditioner = PreconditionerName::Ilu;
         assert_eq!(refusal, Err(Refusal::UselessPreconditioner { method, preconditioner }));
         let none = Some(PreconditionerName::None);
-        assert_solves(
-            &chain(3, 1.0),
-            &[1.0; 3],
-            SolveOptions { preconditioner: none, ..with(method) },
-        );
+        assert_solves(&chain(3, 1.0), &[1.0; 3], Options { preconditioner: none, ..with(method) });
     }
 }
 
@@ -358,7 +348,7 @@ fn a_wrong_guess_is_refused() {
 #[test]
 fn a_factorisation_over_the_memory_budget_is_refused_before_it_starts() {
     let system = gallery::poisson_2d(60, 1).unwrap();
-    let tight = SolveOptions { memory_bytes_max: 200_000, ..with(Direct) };
+    let tight = Options { memory_bytes_max: 200_000, ..with(Direct) };
     let solved = solve(system.clone(), None, tight.clone()).unwrap();
     let Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes: 200_000 }) =
         solved.outcome
@@ -366,7 +356,7 @@ fn a_factorisation_over_the_memory_budget_is_refused_before_it_starts() {
         panic!("{:?}", solved.outcome)
     };
     assert!(needed_bytes > 200_000 && solved.iterations == 0);
-    let hybrid = solve(system, None, SolveOptions { method: Hybrid, ..tight }).unwrap();
+    let hybrid = solve(system, None, Options { method: Hybrid, ..tight }).unwrap();
     assert!(matches!(hybrid.outcome, Outcome::Converged { .. }));
     let switched = hybrid.steps.iter().any(|step| matches!(step, Step::Switched(_)));
     assert!(switched, "hybrid must say that it gave up on the factorisation");
@@ -375,7 +365,7 @@ fn a_factorisation_over_the_memory_budget_is_refused_before_it_starts() {
 /// What `direct` says that it needs.
 fn predicted_bytes(system: &LinearSystem) -> u64 {
     // Enough for the quick look at a large graph, too little for any factor.
-    let tight = SolveOptions { memory_bytes_max: 1_000_000, ..with(Direct) };
+    let tight = Options { memory_bytes_max: 1_000_000, ..with(Direct) };
     let mut engine = Engine::new(system.clone(), Analysis::of(system), None, tight).unwrap();
     match engine.step() {
         Step::Finished(Outcome::Stopped(StopReason::OutOfMemoryBudget {
@@ -408,7 +398,7 @@ fn the_number_of_threads_never_changes_a_bit() {
     for method in methods {
         let bits = [1, 2, 4].map(|threads| {
             let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
-            let options = SolveOptions {
+            let options = Options {
                 iterations_max: 15,
                 preconditioner: match method {
                     Cg | Bicgstab | Gmres => Some(PreconditionerName::Jacobi),
@@ -453,7 +443,7 @@ fn every_announced_state_carries_the_residual_it_claims() {
 }
 
 /// Holds every state that an engine can be asked for to its word, before the first step and after each.
-fn assert_honest(system: &LinearSystem, guess: Option<Vec<f64>>, options: SolveOptions) {
+fn assert_honest(system: &LinearSystem, guess: Option<Vec<f64>>, options: Options) {
     let name = format!("{options:?} {guess:?}");
     let mut engine = match Engine::new(system.clone(), Analysis::of(system), guess, options) {
         Ok(engine) => engine,
@@ -551,7 +541,7 @@ fn the_residual_of_a_solution_beyond_the_range_is_that_of_what_is_announced() {
         let system = system_of(&dense, rhs);
         for method in MethodName::ALL {
             assert_honest(&system, None, with(method));
-            assert_honest(&system, None, SolveOptions { iterations_max: 1, ..with(method) });
+            assert_honest(&system, None, Options { iterations_max: 1, ..with(method) });
         }
     }
     let system = system_of(&vec![vec![1e-300]], vec![1e300]);
@@ -606,7 +596,7 @@ fn gmres_shortens_its_cycle_to_the_memory_it_may_use_and_says_so() {
     let system = gallery::poisson_2d(30, 1).unwrap();
     let vector_bytes = 8 * system.order() as u64;
     let none = Some(PreconditionerName::None);
-    let options = |vectors: u64| SolveOptions {
+    let options = |vectors: u64| Options {
         preconditioner: none,
         restart: 50,
         memory_bytes_max: vectors * vector_bytes,
@@ -647,7 +637,7 @@ fn no_method_sets_up_more_than_its_budget_and_the_prediction_is_what_it_then_hol
         // Multigrid asks for its memory piece by piece as it coarsens.
         .filter(|(_, preconditioner)| *preconditioner != PreconditionerName::Amg)
     {
-        let options = |memory_bytes_max| SolveOptions {
+        let options = |memory_bytes_max| Options {
             preconditioner: Some(preconditioner),
             restart: 5,
             memory_bytes_max,
@@ -692,20 +682,20 @@ fn a_factorisation_that_nobody_wants_is_left_off_and_can_be_begun_anew() {
     for (name, system) in cases {
         let mut engine =
             Engine::new(system.clone(), Analysis::of(&system), None, with(Direct)).unwrap();
-        let unwanted = Arc::new(AtomicBool::new(false));
-        engine.heed(Arc::clone(&unwanted));
+        let unwanted = CancelToken::new();
+        engine.heed(unwanted.clone());
         let held = engine.memory_bytes();
         let Step::Prepared(ordering) = engine.step() else {
             panic!("{name}: the ordering is first")
         };
         assert!(ordering.description.contains(name), "{ordering:?}");
-        unwanted.store(true, Ordering::Relaxed);
+        unwanted.cancel();
         let Step::Prepared(left_off) = engine.step() else {
             panic!("{name}: a set-up is left off")
         };
         assert!(left_off.description.contains("left off"), "{left_off:?}");
         assert_eq!(engine.memory_bytes(), held, "{name}: nothing is left of it");
-        unwanted.store(false, Ordering::Relaxed);
+        unwanted.reset();
         let outcome = std::iter::repeat_with(|| engine.step()).find_map(|step| match step {
             Step::Finished(outcome) => Some(outcome),
             Step::Prepared(_) | Step::Iterated(_) | Step::Switched(_) => None,
@@ -731,7 +721,7 @@ fn hybrid_says_what_it_chose_and_why() {
 #[test]
 fn direct_refuses_a_large_graph_without_separators_before_it_orders_it() {
     let system = gallery::page_rank(16, 400_000, 1).unwrap();
-    let tight = SolveOptions { memory_bytes_max: 200_000_000, ..with(Direct) };
+    let tight = Options { memory_bytes_max: 200_000_000, ..with(Direct) };
     let mut engine = Engine::new(system.clone(), Analysis::of(&system), None, tight).unwrap();
     let Step::Finished(Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, .. })) =
         engine.step()
@@ -838,7 +828,7 @@ fn recorded(shift: f64, along: &[(isize, f64)]) -> (Dense, Vec<f64>) {
 /// ```
 fn assert_as_recorded(system: &(Dense, Vec<f64>), methods: &[MethodName], expected: [f64; 4]) {
     for &method in methods {
-        let options = SolveOptions { tolerance: 1e-12, ..with(method) };
+        let options = Options { tolerance: 1e-12, ..with(method) };
         let system = system_of(&system.0, system.1.clone());
         let solved = solve(system, None, options).unwrap();
         assert!(
@@ -957,7 +947,7 @@ fn well_conditioned(dense: &Dense) -> bool {
     inverse.is_some_and(|inverse| inverse.iter().flatten().all(|entry| entry.abs() < 1e6))
 }
 
-fn options() -> impl Strategy<Value = SolveOptions> {
+fn options() -> impl Strategy<Value = Options> {
     let method = proptest::sample::select(MethodName::ALL.to_vec());
     let preconditioner =
         proptest::option::of(proptest::sample::select(PreconditionerName::ALL.to_vec()));
@@ -965,7 +955,7 @@ fn options() -> impl Strategy<Value = SolveOptions> {
     let sizes = (1..6_usize, proptest::sample::select(vec![0_u64, 3, 60, 400]));
     let tolerance = proptest::sample::select(vec![1e-4, 1e-9, 1e-19]);
     (method, preconditioner, damping, sizes, tolerance).prop_map(
-        |(method, preconditioner, damping, (restart, iterations_max), tolerance)| SolveOptions {
+        |(method, preconditioner, damping, (restart, iterations_max), tolerance)| Options {
             method,
             preconditioner,
             damping,
@@ -1005,12 +995,8 @@ fn a_state_that_has_left_the_range_in_an_empty_column_is_not_announced() {
     entries.iter().for_each(|&(row, col, value)| dense[row][col] = value * 1e-160);
     let rhs = vec![2.0, 0.0, 0.0, 0.0, 0.0, -0.8303576827800806, 0.0, 0.0, 0.49354570772107853];
     let guess = rhs.iter().map(|b| b * 1e150).collect();
-    let options = SolveOptions {
-        tolerance: 1e-9,
-        iterations_max: 400,
-        auto_correction: false,
-        ..with(Bicgstab)
-    };
+    let options =
+        Options { tolerance: 1e-9, iterations_max: 400, auto_correction: false, ..with(Bicgstab) };
     assert_honest(&system_of(&dense, rhs), Some(guess), options);
 }
 
@@ -1037,7 +1023,7 @@ proptest! {
     #[test]
     fn dominant_systems_are_solved_by_all_methods_that_take_them((dense, rhs) in with_rhs(1..40, dominant)) {
         for method in [Jacobi, GaussSeidel, Bicgstab, Gmres, Direct, Hybrid] {
-            let options = SolveOptions { iterations_max: 2_000, ..with(method) };
+            let options = Options { iterations_max: 2_000, ..with(method) };
             let outcome = outcome_of(&dense, &rhs, options.clone()).unwrap();
             // BiCGStab alone may break down on an unlucky residual.
             if method == Bicgstab && !matches!(outcome, Outcome::Converged { .. }) {
@@ -1057,7 +1043,7 @@ proptest! {
             assert_solves(&dense, &rhs, with(method));
         }
         for name in PreconditionerName::ALL {
-            let options = SolveOptions { preconditioner: Some(name), ..with(Cg) };
+            let options = Options { preconditioner: Some(name), ..with(Cg) };
             // Multigrid does not take mostly positive entries, however definite they are.
             let is_unsuited = name == PreconditionerName::Amg
                 && stop_code(&dense, &rhs, options.clone()) == "unsuited_preconditioner";
@@ -1072,12 +1058,12 @@ proptest! {
         (dense, rhs) in with_rhs(3..40, without_second_pivot)
     ) {
         prop_assume!(well_conditioned(&dense));
-        let alone = |method| SolveOptions { auto_correction: false, ..with(method) };
+        let alone = |method| Options { auto_correction: false, ..with(method) };
         prop_assert_eq!(stop_code(&dense, &rhs, alone(Gmres)), "converged");
         // It may break down on an unlucky residual, but not for its preconditioner.
         prop_assert_ne!(stop_code(&dense, &rhs, alone(Bicgstab)), "unsuited_preconditioner");
         for method in [Gmres, Bicgstab] {
-            let asked = SolveOptions { preconditioner: Some(PreconditionerName::Ilu), ..alone(method) };
+            let asked = Options { preconditioner: Some(PreconditionerName::Ilu), ..alone(method) };
             prop_assert_eq!(stop_code(&dense, &rhs, asked), "unsuited_preconditioner");
         }
         assert_solves(&dense, &rhs, with(Hybrid));
@@ -1098,7 +1084,7 @@ proptest! {
 /// `hybrid` must find the solution.
 fn check_any(dense: &Dense, rhs: &[f64]) {
     for method in MethodName::ALL {
-        let options = SolveOptions { iterations_max: 500, ..with(method) };
+        let options = Options { iterations_max: 500, ..with(method) };
         if let Err(refusal) = outcome_of(dense, rhs, options) {
             let solvable_anyway = matches!(method, Direct | Hybrid) && well_conditioned(dense);
             assert!(!solvable_anyway, "{method}: {refusal}");
@@ -1115,7 +1101,7 @@ fn check_any(dense: &Dense, rhs: &[f64]) {
 fn hybrid_takes_multigrid_for_a_large_square_and_a_large_cube_and_iterates_on_a_small_one() {
     let chosen = |system: LinearSystem| {
         let analysis = Analysis::of(&system);
-        let engine = Engine::new(system, analysis, None, SolveOptions::default()).unwrap();
+        let engine = Engine::new(system, analysis, None, Options::default()).unwrap();
         (engine.selection().method, engine.selection().preconditioner)
     };
     let multigrid = (Cg, PreconditionerName::Amg);

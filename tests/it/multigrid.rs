@@ -8,12 +8,12 @@ use MethodName::{Bicgstab, Cg, Gmres, Hybrid};
 use proptest::prelude::*;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, Outcome, Refusal, Step, StopReason};
-use weir_solver::{MethodName, PreconditionerName, SolveOptions, gallery};
+use weir_solver::{MethodName, Options, PreconditionerName, gallery};
 
 use crate::support::{Dense, Solved, dense_solution, residual_norm, solve, system_of};
 
-fn multigrid(method: MethodName) -> SolveOptions {
-    SolveOptions { method, preconditioner: Some(PreconditionerName::Amg), ..Default::default() }
+fn multigrid(method: MethodName) -> Options {
+    Options { method, preconditioner: Some(PreconditionerName::Amg), ..Default::default() }
 }
 
 /// The residual norm that rounding alone can cause: `(k + 2) ε ‖|A| |x|‖₂` for rows of at most `k` entries.
@@ -29,7 +29,7 @@ fn rounding_floor(system: &LinearSystem, x: &[f64]) -> f64 {
 }
 
 /// Solves, and holds the engine to what it claims: residual, finiteness and a message.
-fn judged(system: &LinearSystem, options: SolveOptions) -> Result<Solved, Refusal> {
+fn judged(system: &LinearSystem, options: Options) -> Result<Solved, Refusal> {
     let solved = solve(system.clone(), None, options.clone())?;
     assert!(solved.x.iter().all(|x| x.is_finite()));
     let rhs_norm = system.rhs().iter().map(|b| b * b).sum::<f64>().sqrt();
@@ -76,7 +76,7 @@ fn iterations_stay_few_whatever_the_size() {
 #[test]
 fn a_cycle_of_gmres_may_be_short() {
     let system = gallery::convection_diffusion(60, 50.0, 1).unwrap();
-    let solved = judged(&system, SolveOptions { restart: 3, ..multigrid(Gmres) }).unwrap();
+    let solved = judged(&system, Options { restart: 3, ..multigrid(Gmres) }).unwrap();
     assert_eq!(code(&solved), "converged");
     assert!(solved.iterations <= 40, "{}", solved.iterations);
 }
@@ -85,7 +85,7 @@ fn a_cycle_of_gmres_may_be_short() {
 fn tight_tolerances_are_met_although_the_cycle_rounds_to_f32() {
     let system = gallery::poisson_2d(60, 1).unwrap();
     for method in [Cg, Bicgstab, Gmres] {
-        let options = SolveOptions { tolerance: 1e-12, ..multigrid(method) };
+        let options = Options { tolerance: 1e-12, ..multigrid(method) };
         let solved = judged(&system, options).unwrap();
         assert_eq!(code(&solved), "converged", "{method}");
         assert!(solved.iterations <= 40, "{method}: {}", solved.iterations);
@@ -96,7 +96,7 @@ fn tight_tolerances_are_met_although_the_cycle_rounds_to_f32() {
 fn set_up_and_vectors_count_against_the_memory() {
     let system = gallery::poisson_2d(100, 1).unwrap();
     for method in [Cg, Bicgstab, Gmres] {
-        let tight = SolveOptions { memory_bytes_max: 1_000_000, ..multigrid(method) };
+        let tight = Options { memory_bytes_max: 1_000_000, ..multigrid(method) };
         let solved = judged(&system, tight).unwrap();
         let Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes }) =
             solved.outcome
@@ -107,7 +107,7 @@ fn set_up_and_vectors_count_against_the_memory() {
     }
     // What is held stays within what was allowed, and a shorter basis makes room.
     let limit = 12_000_000;
-    let options = SolveOptions { memory_bytes_max: limit, restart: 300, ..multigrid(Gmres) };
+    let options = Options { memory_bytes_max: limit, restart: 300, ..multigrid(Gmres) };
     let mut engine = Engine::new(system.clone(), Analysis::of(&system), None, options).unwrap();
     let before = engine.memory_bytes();
     let foreseen = engine.next_step_bytes();
@@ -185,12 +185,12 @@ fn shifted_grid(side: usize, shift: f64) -> LinearSystem {
 #[test]
 fn hybrid_takes_it_for_a_cube_and_says_why() {
     let system = gallery::poisson_3d(40, 1).unwrap();
-    let engine = Engine::new(system.clone(), Analysis::of(&system), None, SolveOptions::default());
+    let engine = Engine::new(system.clone(), Analysis::of(&system), None, Options::default());
     let engine = engine.unwrap();
     let selection = engine.selection();
     assert_eq!((selection.method, selection.preconditioner), (Cg, PreconditionerName::Amg));
     assert!(selection.reasons[0].contains("multigrid"), "{:?}", selection.reasons);
-    let solved = judged(&system, SolveOptions::default()).unwrap();
+    let solved = judged(&system, Options::default()).unwrap();
     assert_eq!(code(&solved), "converged");
     assert!(solved.iterations <= 14);
 }
@@ -226,7 +226,7 @@ fn hybrid_builds_no_multigrid_where_coarsening_fills_in() {
         values,
     };
     let system = LinearSystem::assemble(n, n, arrays, noise(n)).unwrap();
-    let solved = judged(&system, SolveOptions::default()).unwrap();
+    let solved = judged(&system, Options::default()).unwrap();
     assert_eq!(code(&solved), "converged");
     assert!(!solved.steps.iter().any(|step| matches!(step, Step::Switched(_))));
     let set_ups = solved.steps.iter().filter(|step| matches!(step, Step::Prepared(_))).count();
@@ -334,7 +334,7 @@ proptest! {
         let n = dense.len();
         let system = system_of(&dense, noise(n));
         for method in [Cg, Bicgstab, Gmres, Hybrid] {
-            let options = SolveOptions { tolerance: 1e-9, iterations_max: 400, ..multigrid(method) };
+            let options = Options { tolerance: 1e-9, iterations_max: 400, ..multigrid(method) };
             let solved = match judged(&system, options) {
                 Ok(solved) => solved,
                 Err(refusal) => {

@@ -14,16 +14,16 @@ use weir::runtime::config::NodeConfig;
 use weir::stream::frame_channel::ClientSocket;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, XPartialMax};
-use weir_solver::{MethodName, SolveOptions, gallery};
+use weir_solver::{MethodName, Options, gallery};
 
-fn engine(side: usize, options: SolveOptions) -> Box<Engine> {
+fn engine(side: usize, options: Options) -> Box<Engine> {
     let system = gallery::poisson_2d(side, 3).unwrap();
     let analysis = Analysis::of(&system);
     Box::new(Engine::new(system, analysis, None, options).unwrap())
 }
 
 fn listened(side: usize, method: MethodName, stream: StreamOptions) -> NewSession {
-    let options = SolveOptions { method, ..SolveOptions::default() };
+    let options = Options { method, ..Options::default() };
     NewSession {
         engine: engine(side, options),
         stream,
@@ -201,7 +201,7 @@ async fn assert_truthful(
     node: &Node,
     dense: &[Vec<f64>],
     rhs: &[f64],
-    options: SolveOptions,
+    options: Options,
     guess: Option<Vec<f64>>,
 ) {
     let n = rhs.len();
@@ -242,7 +242,7 @@ async fn assert_truthful(
     }
 }
 
-fn assert_residual(dense: &[Vec<f64>], rhs: &[f64], x: &[f64], claimed: f64, of: &SolveOptions) {
+fn assert_residual(dense: &[Vec<f64>], rhs: &[f64], x: &[f64], claimed: f64, of: &Options) {
     let product = |row: &Vec<f64>| row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>();
     let residual: f64 = dense.iter().zip(rhs).map(|(row, b)| (b - product(row)).powi(2)).sum();
     let scale: f64 = dense.iter().flatten().chain(rhs).chain(x).map(|a| a.abs()).sum();
@@ -261,11 +261,11 @@ async fn whatever_the_end_the_solution_carries_its_own_residual() {
     let sound = vec![vec![2.0, 0.0], vec![0.0, 2.0]];
     let awkward = vec![vec![3.0, -1.0, 0.5], vec![1.0, 4.0, -1.0], vec![0.25, 1.0, 5.0]];
     for method in MethodName::ALL {
-        let options = |tolerance, iterations_max| SolveOptions {
+        let options = |tolerance, iterations_max| Options {
             method,
             tolerance,
             iterations_max,
-            ..SolveOptions::default()
+            ..Options::default()
         };
         if method != MethodName::Cg {
             assert_truthful(&node, &diverging, &[1.0, 1.0], options(1e-8, 5), None).await;
@@ -282,11 +282,11 @@ async fn whatever_the_end_the_solution_carries_its_own_residual() {
 async fn a_session_alone_is_told_what_it_may_take_and_keeps_to_it() {
     let config = NodeConfig { memory_bytes_max: 3_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
-    let options = SolveOptions {
+    let options = Options {
         method: MethodName::Gmres,
         restart: 1_000,
         memory_bytes_max: u64::MAX,
-        ..SolveOptions::default()
+        ..Options::default()
     };
     let stream = StreamOptions::default();
     let new = NewSession {
@@ -341,7 +341,7 @@ async fn a_factorisation_whose_session_is_deleted_frees_its_worker_at_once() {
     // More than 10¹² operations: a quarter of a minute at the least.
     let system = gallery::diagonally_dominant(16_000, 80_000, 1).unwrap();
     let analysis = Analysis::of(&system);
-    let options = SolveOptions { method: MethodName::Direct, ..SolveOptions::default() };
+    let options = Options { method: MethodName::Direct, ..Options::default() };
     let engine = Box::new(Engine::new(system, analysis, None, options).unwrap());
     let stream = StreamOptions::default();
     let new =

@@ -22,7 +22,7 @@ use weir::session::solve::{CostVerdict, SourcedDelta};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem};
-use weir_solver::{Change, CostDelta, SolveOptions, gallery};
+use weir_solver::{Change, Options, Update, gallery};
 
 use crate::support::SharedStorage;
 
@@ -32,7 +32,7 @@ fn system(order: usize, seed: u64) -> LinearSystem {
 
 fn live(system: LinearSystem) -> NewSession {
     let analysis = Analysis::of(&system);
-    let engine = Engine::new(system, analysis, None, SolveOptions::default()).unwrap();
+    let engine = Engine::new(system, analysis, None, Options::default()).unwrap();
     NewSession {
         engine: Box::new(engine),
         stream: StreamOptions { live: true, ..StreamOptions::default() },
@@ -95,7 +95,7 @@ async fn push_out(node: &Node, session: SessionId) -> Vec<SessionId> {
 }
 
 fn add(row: usize, amount: f64, sequence: u64) -> SourcedDelta {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(row, Change::Add(amount), None);
     let key = UpdateKey::Sequence(sequence);
     SourcedDelta::new(delta, Some(UpdateSource { node: "meter".to_owned(), key, sent_at: None }))

@@ -13,7 +13,7 @@ use weir::session::solve::SourcedDelta;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, XPartialMax};
-use weir_solver::{Change, CostDelta, SolveOptions, gallery};
+use weir_solver::{Change, Options, Update, gallery};
 
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;
@@ -27,7 +27,7 @@ fn node(history_bytes_max: usize) -> Node {
 async fn open(node: &Node, stream: StreamOptions) -> SessionId {
     let system = gallery::poisson_2d(SIDE, 3).unwrap();
     let analysis = Analysis::of(&system);
-    let options = SolveOptions { tolerance: 1e-9, ..SolveOptions::default() };
+    let options = Options { tolerance: 1e-9, ..Options::default() };
     let engine = Box::new(Engine::new(system, analysis, None, options).unwrap());
     let new = NewSession { engine, stream, warnings: vec![], listener: None };
     node.open(new).await.unwrap().session
@@ -106,7 +106,7 @@ impl Follower {
 }
 
 async fn change(node: &Node, session: SessionId, draws: &mut ChaCha8Rng) {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     for _ in 0..draws.random_range(1..20) {
         let row = draws.random_range(0..ORDER);
         delta.edit_rhs(row, Change::Set(draws.random_range(-1.0..1.0)), None);

@@ -19,7 +19,7 @@ use weir::runtime::storage::redis::{Member, RedisStorage};
 use weir::runtime::storage::{
     KeptSession, NodeAddress, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
 };
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::support::Draws;
 
@@ -237,7 +237,7 @@ fn a_folder_keeps_its_promises() {
 
 /// An update that adds to `b`, as a record of this session.
 fn record(session: SessionId, version: u64) -> Vec<u8> {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     (0..40).for_each(|row| delta.edit_rhs(row, Change::Add(version as f64), None));
     let update =
         UpdateRecord { delta, report: None, source: None, version: SystemVersion(version) };

@@ -12,7 +12,7 @@ use weir::policy::roster::{Roster, RosterChange};
 use weir::runtime::storage::folder::FolderStorage;
 use weir::runtime::storage::{Storage, StorageFault, StorageWrite, TakenUp, Unkept, all_unkept};
 use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
-use weir_solver::SolveOptions;
+use weir_solver::Options;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, Outcome, Refusal, Step, draws};
 
@@ -135,7 +135,7 @@ pub struct Solved {
 pub fn solve(
     system: LinearSystem,
     guess: Option<Vec<f64>>,
-    options: SolveOptions,
+    options: Options,
 ) -> Result<Solved, Refusal> {
     let analysis = Analysis::of(&system);
     let steps_max = options.iterations_max + 100;

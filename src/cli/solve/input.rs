@@ -6,7 +6,7 @@ use clap::Args;
 use weir_formats::edge_table::{EdgeTable, Injection};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, LinearSystem, Step};
-use weir_solver::{SolveOptions, Undetermined};
+use weir_solver::{Options, Undetermined};
 
 use crate::cli::solve::report::Potential;
 use crate::cli::solve::{BadInput, SolveArguments};
@@ -112,7 +112,7 @@ impl Network {
             let surplus = self.table.surplus(&self.unknowns, self.system.rhs(), x);
             let system = LinearSystem::new(self.system.matrix().clone(), surplus).ok()?;
             let analysis = Analysis::of(&system);
-            let mut engine = Engine::new(system, analysis, None, SolveOptions::default()).ok()?;
+            let mut engine = Engine::new(system, analysis, None, Options::default()).ok()?;
             while !matches!(engine.step(), Step::Finished(_)) {}
             x.iter_mut().zip(engine.solution()).for_each(|(x, correction)| *x += correction);
             last = Some(largest(engine.solution()));

@@ -9,7 +9,7 @@ use owo_colors::{AnsiColors, OwoColorize, Stream};
 use serde::Serialize;
 use weir_solver::advanced::analysis::{Analysis, Definiteness, DominanceKind};
 use weir_solver::advanced::{Engine, LinearSystem, MethodSwitch, Refusal};
-use weir_solver::{BoundKind, SolveOptions, StatedBound, Undetermined};
+use weir_solver::{BoundKind, Options, StatedBound, Undetermined};
 
 use crate::cli::solve::drive::{Driven, Ending};
 use crate::cli::solve::input::Network;
@@ -148,7 +148,7 @@ impl Report {
         rhs: &RhsSource,
         system: &LinearSystem,
         analysis: &Analysis,
-        options: &SolveOptions,
+        options: &Options,
     ) -> Self {
         let (rhs_source, rhs) = match rhs {
             RhsSource::Given(path) => ("given", Some(path.display().to_string())),

@@ -2,7 +2,7 @@
 //! time that JSON takes.
 
 use weir_formats::numpy::{Archive, NumpyError, indices_of, numbers_of};
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::ids::{SessionId, UpdateSource};
 use crate::protocol::costs::update::Reach;
@@ -34,7 +34,7 @@ impl CostUpdate {
         let archive = Archive::open(archive).map_err(|error| malformed(&error))?;
         let mut arrays = Arrays { archive, faults: Faults::default(), edits: 0 };
         arrays.check_names();
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         let [indices] = arrays.places(["delta_indices"], "delta_values");
         let additions = indices.len();
         for (index, value) in indices.into_iter().zip(arrays.numbers("delta_values")) {

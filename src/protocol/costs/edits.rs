@@ -1,7 +1,7 @@
 //! The edits of one update, from its JSON to the change that they make: additions to `b`, then settings
 //! of `b`, then settings of entries of `A`, wherever they stand in the text.
 
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use crate::protocol::costs::EDITS_MAX;
 use crate::protocol::json::{Fault, JsonReader, Malformed};
@@ -28,7 +28,7 @@ pub struct Edits {
     values: Vec<f64>,
     settings: Vec<(usize, f64, Option<f64>)>,
     /// Settings of entries of `A`; the edits of `b` join them when all are there.
-    delta: CostDelta,
+    delta: Update,
 }
 
 impl Edits {
@@ -51,7 +51,7 @@ impl Edits {
         self.indices.into_iter().zip(self.values).collect()
     }
 
-    pub fn into_delta(self) -> CostDelta {
+    pub fn into_delta(self) -> Update {
         let Self { seen: _, indices, values, settings, mut delta } = self;
         for (index, value) in indices.into_iter().zip(values) {
             delta.edit_rhs(index as usize, Change::Add(value), None);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use weir_solver::CostDelta;
+use weir_solver::Update;
 
 use crate::ids::SessionId;
 use crate::policy::reports::{
@@ -69,7 +69,7 @@ pub(super) fn read(
     let report = Some(Box::new(CostReport { costs: costs.into_pairs(), ..report }));
     Ok(Ok(CostUpdate {
         target: Target::Session(session),
-        delta: CostDelta::default(),
+        delta: Update::default(),
         report,
         source: None,
         reach: Reach::Owner,

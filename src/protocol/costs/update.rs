@@ -1,7 +1,7 @@
 //! One update of costs, from its JSON (plan 2.2) to the change that it asks for. Whether the change can
 //! be made is decided where the system is.
 
-use weir_solver::CostDelta;
+use weir_solver::Update;
 
 use crate::ids::{FeedName, SessionId, UpdateKey, UpdateSource};
 use crate::policy::reports::CostReport;
@@ -35,7 +35,7 @@ const TYPES: &str = "the string \"cost_update\" or \"cost_report\"";
 pub struct CostUpdate {
     pub target: Target,
     /// Additions to `b`, then settings of `b`; settings of entries of `A`.
-    pub delta: CostDelta,
+    pub delta: Update,
     /// Where it is a `cost_report`. It has no edits and no source then.
     pub report: Option<Box<CostReport>>,
     /// `None` where the update is not numbered: sent twice, it counts twice.
@@ -333,7 +333,7 @@ mod tests {
     #[test]
     fn the_plans_update_is_read_word_for_word() {
         let update = read_line(PLAN_2_2.as_bytes(), None).unwrap();
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         for (row, value) in [(100, 0.01), (205, -0.003), (1337, 0.007)] {
             delta.edit_rhs(row, Change::Add(value), None);
         }
@@ -353,7 +353,7 @@ mod tests {
             read_line(format!("{{{first}, {second}}}").as_bytes(), Some(session())).unwrap()
         };
         assert_eq!(read(additions, settings), read(settings, additions));
-        let mut expected = CostDelta::default();
+        let mut expected = Update::default();
         expected.edit_rhs(2, Change::Add(1.0), None);
         expected.edit_rhs(2, Change::Set(5.0), Some(1.0));
         assert_eq!(read(settings, additions).delta, expected);
@@ -463,7 +463,7 @@ mod tests {
     }
 
     /// The JSON of a delta whose additions come before its settings.
-    fn written(delta: &CostDelta) -> String {
+    fn written(delta: &Update) -> String {
         let (mut indices, mut values, mut settings) = (vec![], vec![], vec![]);
         for edit in delta.rhs() {
             match edit.change {
@@ -496,14 +496,14 @@ mod tests {
         any::<f64>().prop_filter("JSON holds no other", |value| value.is_finite())
     }
 
-    fn deltas() -> impl Strategy<Value = CostDelta> {
+    fn deltas() -> impl Strategy<Value = Update> {
         let row = || any::<u32>().prop_map(|row| row as usize);
         let old = || prop::option::of(finite());
         let additions = prop::collection::vec((row(), finite()), 0..6);
         let settings = prop::collection::vec((row(), finite(), old()), 0..6);
         let entries = prop::collection::vec((row(), row(), finite(), old()), 0..6);
         (additions, settings, entries).prop_map(|(additions, settings, entries)| {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             for (row, value) in additions {
                 delta.edit_rhs(row, Change::Add(value), None);
             }

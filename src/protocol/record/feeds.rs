@@ -1,7 +1,7 @@
 //! Records that feeds need: an entry of a feed, and updates of a session together with its cursors.
 
 use serde_bytes::Bytes;
-use weir_solver::CostDelta;
+use weir_solver::Update;
 
 use super::{RecordFault, UpdateRecord, UpdateText, opened, sealed};
 use crate::ids::{SystemVersion, UpdateSource};
@@ -11,7 +11,7 @@ const FEED_UPDATE: u8 = b'f';
 const WITH_CURSORS: u8 = b'p';
 
 /// An update as a feed holds it. O(edits).
-pub fn feed_update_to_bytes(delta: &CostDelta, source: Option<&UpdateSource>) -> Vec<u8> {
+pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Vec<u8> {
     let update = UpdateRecord {
         delta: delta.clone(),
         report: None,
@@ -25,9 +25,7 @@ pub fn feed_update_to_bytes(delta: &CostDelta, source: Option<&UpdateSource>) ->
 ///
 /// # Errors
 /// See [`RecordFault`].
-pub fn feed_update_from_bytes(
-    bytes: &[u8],
-) -> Result<(CostDelta, Option<UpdateSource>), RecordFault> {
+pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSource>), RecordFault> {
     let update = opened::<UpdateText<'_>>(FEED_UPDATE, bytes)?.read()?;
     Ok((update.delta, update.source))
 }

@@ -2,7 +2,7 @@
 //! What both can tell is asked here, so that nobody else has to know which one it is.
 
 use weir_solver::advanced::{Engine, MemoryFault, Outcome, Remedies, Selection};
-use weir_solver::{Accuracy, SolveOptions};
+use weir_solver::{Accuracy, Options};
 
 use crate::ids::SystemVersion;
 use crate::protocol::record::Checkpoint;
@@ -68,7 +68,7 @@ impl Solve {
         }
     }
 
-    pub(super) fn options(&self) -> &SolveOptions {
+    pub(super) fn options(&self) -> &Options {
         match self.solver.get() {
             Keeper::Solving(engine) => engine.options(),
             Keeper::Live(live) => live.engine().options(),

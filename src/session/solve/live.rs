@@ -10,7 +10,7 @@ use weir_solver::advanced::{
     Corrected, Correction, Engine, EngineName, LiveEnd, LiveEngine, LiveRefusal, LiveStop,
     LiveWork, Offer, Outcome, Preparation, SetUpJob, SolvedAnew, StopReason, Work,
 };
-use weir_solver::{Accuracy, CostDelta, StatedBound};
+use weir_solver::{Accuracy, StatedBound, Update};
 
 use crate::ids::{SystemVersion, UpdateSource};
 use crate::policy::change_delay::Hold;
@@ -232,7 +232,7 @@ impl LiveSolve {
     /// Whether an update is new and leaves reported entries alone. If not, the error is its verdict.
     fn admit(
         &mut self,
-        delta: &CostDelta,
+        delta: &Update,
         source: Option<&UpdateSource>,
         now: Moment,
     ) -> Result<(), CostVerdict> {
@@ -259,7 +259,7 @@ impl LiveSolve {
         &mut self,
         report: &CostReport,
         aggregation: CostAggregation,
-    ) -> Result<CostDelta, CostVerdict> {
+    ) -> Result<Update, CostVerdict> {
         let counted =
             self.reports.check(report, self.engine.order()).map_err(CostVerdict::Report)?;
         if let Some(system_version) = counted {
@@ -509,14 +509,14 @@ impl LiveSolve {
 mod tests {
     use weir_solver::advanced::LinearSystem;
     use weir_solver::advanced::analysis::Analysis;
-    use weir_solver::{Change, CostDelta, CsrMatrix, SolveOptions};
+    use weir_solver::{Change, CsrMatrix, Options, Update};
 
     use super::*;
     use crate::runtime::clock::Clock;
     use crate::runtime::stopwatch::WorkCost;
 
     fn set_first_entry(live: &mut LiveSolve, value: f64) {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_entry(0, 0, Change::Set(value), None);
         live.accept(
             SourcedDelta::new(delta, None),
@@ -533,7 +533,7 @@ mod tests {
         for steps in 0..12 {
             let system = LinearSystem::new(CsrMatrix::eye(3), vec![1.0; 3]).unwrap();
             let analysis = Analysis::of(&system);
-            let engine = Engine::new(system, analysis, None, SolveOptions::default()).unwrap();
+            let engine = Engine::new(system, analysis, None, Options::default()).unwrap();
             let mut live = LiveSolve::of(engine).unwrap();
             for (value, steps) in [(0.0, steps), (2.0, 100)] {
                 set_first_entry(&mut live, value);

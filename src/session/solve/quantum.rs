@@ -1,12 +1,10 @@
 //! What a solve is given to do for a while, and what becomes of changes there.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::CostDelta;
 use weir_solver::advanced::{Correction, DeltaFault, SetUp};
+use weir_solver::{CancelToken, Update};
 
 use crate::ids::{SessionId, SystemVersion, UpdateSource};
 use crate::policy::cost_merge::CostAggregation;
@@ -30,7 +28,7 @@ pub struct Quantum {
     pub waiting_edits: QueueLength,
     pub asked_at: Moment,
     /// Set by the session when it has ended: what was not begun yet need not be.
-    pub unwanted: Arc<AtomicBool>,
+    pub unwanted: CancelToken,
 }
 
 /// What a quantum is to do before the solve goes on.
@@ -54,7 +52,7 @@ pub struct QuantumInput {
 /// A change of costs and who sent it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SourcedDelta {
-    pub delta: CostDelta,
+    pub delta: Update,
     /// A report stands in the place of `delta` and `source`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Box<CostReport>>,
@@ -66,13 +64,13 @@ pub struct SourcedDelta {
 
 impl SourcedDelta {
     /// One that may travel to the node of its session.
-    pub fn new(delta: CostDelta, source: Option<UpdateSource>) -> Self {
+    pub fn new(delta: Update, source: Option<UpdateSource>) -> Self {
         Self { delta, report: None, source, reach: Reach::Owner }
     }
 
     /// The same for a report.
     pub fn of_report(report: CostReport) -> Self {
-        Self { report: Some(Box::new(report)), ..Self::new(CostDelta::default(), None) }
+        Self { report: Some(Box::new(report)), ..Self::new(Update::default(), None) }
     }
 
     /// How many values it names.

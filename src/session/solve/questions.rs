@@ -3,8 +3,7 @@
 //! A solve that is not live keeps no residual of single rows. So a check of it tells only how large the residuals are,
 //! and whether rows were altered.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
+use weir_solver::CancelToken;
 use weir_solver::advanced::entries::Patience;
 use weir_solver::advanced::{Probed, Work};
 
@@ -51,7 +50,7 @@ impl Solve {
         &mut self,
         questions: Vec<Question>,
         stopwatch: &mut Stopwatch,
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
     ) -> Vec<Answer> {
         let answer = |question| match question {
             Question::Entries(asked) => Answer::Entries(self.answer(&asked, stopwatch, unwanted)),
@@ -104,7 +103,7 @@ impl Solve {
         &mut self,
         question: &EntriesQuestion,
         stopwatch: &mut Stopwatch,
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
     ) -> EntriesState {
         let live = self.become_live();
         let EntriesQuestion { entries, options } = question;
@@ -113,7 +112,7 @@ impl Solve {
         let (unknowns, nonzeros) = (engine.order(), engine.nonzeros());
         let (system_version, converged) = (SystemVersion(engine.version()), engine.is_settled());
         let deadline = started.saturating_add(options.time_budget);
-        let is_patient = || stopwatch.running() < deadline && !unwanted.load(Ordering::Relaxed);
+        let is_patient = || stopwatch.running() < deadline && !unwanted.is_cancelled();
         let mut inquiry = engine.inquire(options.inquiry, Patience(&is_patient));
         let mut answers = Vec::with_capacity(entries.len());
         let mut lap = stopwatch.running();

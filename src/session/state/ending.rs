@@ -4,10 +4,8 @@
 //! left behind. It is told that nobody wants it, which a factorisation notices within milliseconds. Its memory
 //! counts for the session until it is back, unless the session goes on from the store.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-
 use tokio::sync::oneshot;
+use weir_solver::CancelToken;
 use weir_solver::advanced::{OtherMethods, Outcome, StopReason};
 
 use crate::ids::FrameSequence;
@@ -173,7 +171,7 @@ impl State {
     ) {
         let (session, iteration) = (self.id, self.progress.iteration);
         self.record(Event::SessionEnded { session, reason, iteration, residual_norm });
-        self.unwanted.store(true, Ordering::Relaxed);
+        self.unwanted.cancel();
         self.ended_after = Some(self.uptime());
         // What is out holds its memory until it is back.
         if self.set_up.is_back() {
@@ -198,7 +196,7 @@ impl State {
             // As long as its solution can be read it can be checked.
             Some(mut solve) if solution.is_some() => {
                 solve.retire();
-                self.unwanted = Arc::default();
+                self.unwanted = CancelToken::new();
                 Left::Solve(solve)
             }
             None if is_away => Left::Away,

@@ -1,8 +1,6 @@
 //! A set-up of a live session that is made in the background while its solve goes on: sent out, taken home,
 //! handed to the solve with its next quantum. At most one at a time.
 
-use std::sync::Arc;
-
 use weir_solver::advanced::SetUpJob;
 
 use crate::session::effect::Effect;
@@ -54,7 +52,7 @@ impl State {
     pub(super) fn send_set_up(&mut self, job: Box<SetUpJob>) {
         self.set_up = PendingSetUp::Out { bytes: job.peak_bytes() };
         // A solve gives none out before the last one is back.
-        self.effects.push(Effect::MakeSetUp(job, Arc::clone(&self.unwanted)));
+        self.effects.push(Effect::MakeSetUp(job, self.unwanted.clone()));
     }
 
     pub(super) fn take_set_up(&mut self, finished: Option<FinishedSetUp>) {

@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, VecDeque};
 use rand::{RngExt, SeedableRng};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{LinearSystem, Rows, SetUpJob};
-use weir_solver::{Change, CostDelta, SolveOptions, gallery};
+use weir_solver::{Change, Options, Update, gallery};
 
 use super::*;
 use crate::ids::{UpdateKey, UpdateSource};
@@ -39,7 +39,7 @@ fn id() -> SessionId {
 
 impl Session {
     fn of(system: LinearSystem, loses_solves: bool) -> Self {
-        let (analysis, options) = (Analysis::of(&system), SolveOptions::default());
+        let (analysis, options) = (Analysis::of(&system), Options::default());
         let stream = StreamOptions { live: true, ..StreamOptions::default() };
         let mut prepared = PreparedSession::of(system, analysis, None, options, stream).unwrap();
         let checkpoint = Box::new(Checkpoint::of(&mut prepared.engine));
@@ -210,7 +210,7 @@ impl Session {
 }
 
 fn cost(row: usize) -> SourcedDelta {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(row, Change::Add(1.0), None);
     SourcedDelta::new(delta, None)
 }
@@ -290,7 +290,7 @@ const UNKNOWNS: usize = 12;
 /// Sets and adds to costs, sets, adds and deletes entries; some of it expects what may not be there, or comes again.
 fn drawn_changes(draws: &mut ChaCha8Rng) -> Vec<SourcedDelta> {
     let change = |draws: &mut ChaCha8Rng| {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         for _ in 0..draws.random_range(0..4) {
             let (row, value) = (draws.random_range(0..UNKNOWNS), draws.random_range(-0.1..0.1));
             let expected = draws.random_bool(0.1).then(|| f64::from(draws.random_range(0..2)));
@@ -349,7 +349,7 @@ fn sessions_that_are_given_the_same_log_hold_the_same_system_to_the_bit() {
 fn the_memory_that_one_node_had_left_does_not_bind_the_next() {
     let kept = Session::of(gallery::poisson_2d(3, 0).unwrap(), false).kept.unwrap();
     let Ready { prepared, .. } = restoring::restore(id(), &kept, Timestamp::default()).unwrap();
-    let asked = SolveOptions::default().memory_bytes_max;
+    let asked = Options::default().memory_bytes_max;
     assert!(asked > SOLVER_BYTES_MAX);
     assert_eq!(prepared.engine.options().memory_bytes_max, asked);
 }

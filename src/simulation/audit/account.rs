@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weir_solver::CostDelta;
+use weir_solver::Update;
 
 use crate::ids::SystemVersion;
 use crate::policy::durability::{first_number, life_of};
@@ -11,7 +11,7 @@ use crate::simulation::judge::KnownSystem;
 #[derive(Debug)]
 pub struct Account {
     first: KnownSystem,
-    sent: Vec<CostDelta>,
+    sent: Vec<Update>,
     /// The update that has made a version, where its sender has learnt that.
     counted: BTreeMap<u64, usize>,
     /// The version from which each later life has gone on.
@@ -23,7 +23,7 @@ impl Account {
         Self { first, sent: vec![], counted: BTreeMap::new(), origins: BTreeMap::new() }
     }
 
-    pub fn send(&mut self, delta: &CostDelta) {
+    pub fn send(&mut self, delta: &Update) {
         self.sent.push(delta.clone());
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::sparse::kernel::error_free::subtract_products;
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
-use crate::types::update::{CostDelta, EditFault, EntryPlace};
+use crate::types::update::{EditFault, EntryPlace, Update};
 
 /// Bytes of an entry that is not in the compressed rows yet.
 const ADDED_BYTES: u64 = 48;
@@ -63,7 +63,7 @@ impl Replica {
     ///
     /// # Errors
     /// An edit does not fit, so this is not the system that accepted it. Earlier edits stay made.
-    pub fn apply(&mut self, delta: &CostDelta) -> Result<(), EditFault> {
+    pub fn apply(&mut self, delta: &Update) -> Result<(), EditFault> {
         let order = self.rhs.len();
         for edit in delta.rhs() {
             let row = edit.place.row;

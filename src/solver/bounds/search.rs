@@ -3,13 +3,13 @@
 //! proven by [`Witness::prove`]; nothing here is trusted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::analysis::Analysis;
 use crate::bounds::witness::{Witness, WitnessFault};
 use crate::cold::Engine;
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
-use crate::types::options::SolveOptions;
+use crate::types::cancel::CancelToken;
+use crate::types::options::Options;
 use crate::types::outcome::Step;
 
 /// What a search may take.
@@ -65,11 +65,7 @@ pub(super) fn search(rows: Rows, limits: SearchLimits) -> Search {
 }
 
 /// The same; the engine's part of it is left off, as one that found nothing, as soon as `unwanted` is set.
-pub(crate) fn search_unless(
-    rows: Rows,
-    limits: SearchLimits,
-    unwanted: &Arc<AtomicBool>,
-) -> Search {
+pub(crate) fn search_unless(rows: Rows, limits: SearchLimits, unwanted: &CancelToken) -> Search {
     let mut touched_entries = 2 * rows.values.len() as u64;
     let found = search_counting(rows, limits, unwanted, &mut touched_entries);
     Search { found, touched_entries }
@@ -78,7 +74,7 @@ pub(crate) fn search_unless(
 fn search_counting(
     rows: Rows,
     limits: SearchLimits,
-    unwanted: &Arc<AtomicBool>,
+    unwanted: &CancelToken,
     touched_entries: &mut u64,
 ) -> Result<Witness, WitnessFault> {
     let n = rows.count();
@@ -141,7 +137,7 @@ impl Comparison {
         self,
         rows: Rows,
         limits: SearchLimits,
-        unwanted: &Arc<AtomicBool>,
+        unwanted: &CancelToken,
         touched_entries: &mut u64,
     ) -> Result<Witness, WitnessFault> {
         let entries = rows.values.len().max(1) as u64;
@@ -203,7 +199,7 @@ impl Comparison {
     fn solve_by_engine(
         self,
         limits: SearchLimits,
-        unwanted: &Arc<AtomicBool>,
+        unwanted: &CancelToken,
         touched_entries: &mut u64,
     ) -> Option<Vec<f64>> {
         let n = self.matrix.rows();
@@ -212,17 +208,17 @@ impl Comparison {
         }
         let system = LinearSystem::new(self.matrix, vec![1.0; n]).ok()?;
         let analysis = Analysis::of(&system);
-        let options = SolveOptions {
+        let options = Options {
             // ‖r‖₂ ≤ ½ makes every |r_i| ≤ ½, and ‖1‖₂ = √n.
             tolerance: (SHORTFALL_MAX / (n as f64).sqrt()).min(0.25),
             iterations_max: 100_000,
             memory_bytes_max: limits.memory_bytes_max,
-            ..SolveOptions::default()
+            ..Options::default()
         };
         let mut engine = Engine::new(system, analysis, None, options).ok()?;
-        engine.heed(Arc::clone(unwanted));
+        engine.heed(unwanted.clone());
         let mut left = limits.entries_max;
-        while !unwanted.load(Ordering::Relaxed) {
+        while !unwanted.is_cancelled() {
             let work = engine.next_step_work().nonzeros;
             left = left.checked_sub(work)?;
             *touched_entries += work;

@@ -8,7 +8,7 @@ use crate::method::hybrid::{self, Candidate};
 use crate::sparse::{kernel, residual};
 use crate::types::correction::{Corrected, Correction, DAMPING, Remedies};
 use crate::types::memory_fault::{FaultPlace, MemoryFault};
-use crate::types::options::{MethodName, PreconditionerName, SolveOptions};
+use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::{Outcome, StopReason};
 
 impl Engine {
@@ -130,7 +130,7 @@ impl Engine {
         if self.choice.options.method == MethodName::Hybrid {
             return;
         }
-        let options = SolveOptions {
+        let options = Options {
             method: MethodName::Hybrid,
             preconditioner: None,
             ..self.choice.options.clone()

@@ -1,13 +1,11 @@
 //! A solve taken apart, for whoever goes on with its system: a live engine.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use crate::analysis::Analysis;
 use crate::cold::Engine;
 use crate::method::Method;
 use crate::method::choice::Choice;
 use crate::sparse::system::LinearSystem;
+use crate::types::cancel::CancelToken;
 
 /// The parts of a solve, with the best `x` it knew.
 pub(crate) struct Handover {
@@ -22,7 +20,7 @@ pub(crate) struct Handover {
     /// Length n, finite.
     pub x: Vec<f64>,
     pub iteration: u64,
-    pub unwanted: Arc<AtomicBool>,
+    pub unwanted: CancelToken,
 }
 
 impl Engine {

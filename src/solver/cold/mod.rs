@@ -22,8 +22,6 @@ mod rows;
 pub(crate) mod scaling;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use crate::analysis::Analysis;
 use crate::bounds::digest::RowDigest;
@@ -41,7 +39,8 @@ use crate::sparse::iterate::{Advance, Iterate, Problem};
 use crate::sparse::system::{LinearSystem, Rows};
 use crate::sparse::{huge_pages, kernel, solved};
 use crate::types::accuracy::Accuracy;
-use crate::types::options::SolveOptions;
+use crate::types::cancel::CancelToken;
+use crate::types::options::Options;
 use crate::types::outcome::{Outcome, Progress, Refusal, Step, StopReason, Work};
 use crate::types::undetermined::Undetermined;
 
@@ -117,7 +116,7 @@ pub struct Engine {
     /// How good `x` is in the end, once somebody asked.
     accuracy: Option<Accuracy>,
     outcome: Option<Outcome>,
-    unwanted: Arc<AtomicBool>,
+    unwanted: CancelToken,
 }
 
 impl Engine {
@@ -130,7 +129,7 @@ impl Engine {
         system: LinearSystem,
         analysis: Analysis,
         initial_guess: Option<Vec<f64>>,
-        options: SolveOptions,
+        options: Options,
     ) -> Result<Self, Refusal> {
         Self::scaled_by(Scaling::of, system, analysis, initial_guess, options)
     }
@@ -143,7 +142,7 @@ impl Engine {
         system: LinearSystem,
         analysis: Analysis,
         initial_guess: Option<Vec<f64>>,
-        options: SolveOptions,
+        options: Options,
     ) -> Result<Self, Refusal> {
         Self::scaled_by(|_, _| Scaling::NONE, system, analysis, initial_guess, options)
     }
@@ -153,7 +152,7 @@ impl Engine {
         system: LinearSystem,
         analysis: Analysis,
         initial_guess: Option<Vec<f64>>,
-        options: SolveOptions,
+        options: Options,
     ) -> Result<Self, Refusal> {
         if let Some(fault) = options.faults().into_iter().next() {
             return Err(fault.into());
@@ -183,7 +182,7 @@ impl Engine {
             _ => Scaling::of(worked.system.rows(), worked.system.rhs()),
         };
         let Choice { options, candidate, candidates, .. } = self.choice;
-        let choice = Choice::of(candidate, candidates, SolveOptions { tolerance, ..options });
+        let choice = Choice::of(candidate, candidates, Options { tolerance, ..options });
         Self::begin_with(worked, scaling, (method, choice), x)
     }
 
@@ -249,7 +248,7 @@ impl Engine {
             inverse_norm: 0.0,
             accuracy: None,
             outcome: None,
-            unwanted: Arc::default(),
+            unwanted: CancelToken::new(),
             system,
             analysis,
             scaling,
@@ -514,7 +513,7 @@ impl Engine {
         &self.choice.selection
     }
 
-    pub fn options(&self) -> &SolveOptions {
+    pub fn options(&self) -> &Options {
         &self.choice.options
     }
 
@@ -523,7 +522,7 @@ impl Engine {
     ///
     /// This is a best effort: the tolerance alone decides the outcome. To be called before the first step.
     pub fn aim_for_updates(&mut self) {
-        let SolveOptions { tolerance, update_tolerance, .. } = self.choice.options;
+        let Options { tolerance, update_tolerance, .. } = self.choice.options;
         if update_tolerance > 0.0 {
             self.aim = update_tolerance.max(solved::NOISE / tolerance).min(1.0);
         }
@@ -536,13 +535,13 @@ impl Engine {
     }
 
     /// What [`heed`](Self::heed) was given.
-    pub(crate) fn unwanted(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.unwanted)
+    pub(crate) fn unwanted(&self) -> CancelToken {
+        self.unwanted.clone()
     }
 
     /// Leaves a factorisation off as soon as `unwanted` is set. The step that did it reports a set-up;
     /// the next one would begin it anew.
-    pub fn heed(&mut self, unwanted: Arc<AtomicBool>) {
+    pub fn heed(&mut self, unwanted: CancelToken) {
         self.unwanted = unwanted;
     }
 
@@ -606,7 +605,7 @@ fn problem<'a>(
     scaled: Option<&'a ScaledArrays>,
     threshold: f64,
     iteration: u64,
-    (memory_bytes_max, unwanted): (u64, &'a Arc<AtomicBool>),
+    (memory_bytes_max, unwanted): (u64, &'a CancelToken),
 ) -> Problem<'a> {
     let (rows, rhs) = match scaled {
         None => (system.rows(), system.rhs()),

@@ -3,7 +3,7 @@
 
 use crate::cold::Engine;
 use crate::method::Method;
-use crate::types::options::{MethodName, SolveOptions};
+use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{Outcome, Step, StopReason};
 
 /// Entries that all trials together may read or write: about a hundredth of a second, in which a worker serves
@@ -31,9 +31,9 @@ impl Engine {
         if !self.has_failed_by_method() {
             return OtherMethods::None;
         }
-        let SolveOptions { method, preconditioner, .. } = self.choice.options;
+        let Options { method, preconditioner, .. } = self.choice.options;
         let mut entries_left = TRIAL_ENTRIES_MAX;
-        let chosen = SolveOptions { preconditioner: None, ..self.choice.options.clone() };
+        let chosen = Options { preconditioner: None, ..self.choice.options.clone() };
         if preconditioner.is_some() {
             match self.trial(chosen.clone(), &mut entries_left) {
                 Trial::Solved(_) => return OtherMethods::Unpreconditioned(method),
@@ -44,7 +44,7 @@ impl Engine {
         if method == MethodName::Hybrid {
             return OtherMethods::None;
         }
-        let hybrid = SolveOptions { method: MethodName::Hybrid, ..chosen };
+        let hybrid = Options { method: MethodName::Hybrid, ..chosen };
         match self.trial(hybrid, &mut entries_left) {
             Trial::Solved(method) => OtherMethods::Hybrid(method),
             Trial::Failed => OtherMethods::None,
@@ -64,7 +64,7 @@ impl Engine {
                 | StopReason::OutOfMemoryBudget { .. } => true,
                 // Who sets the limit lower wants just so many.
                 StopReason::IterationLimit { iterations_max, .. } => {
-                    *iterations_max >= SolveOptions::default().iterations_max
+                    *iterations_max >= Options::default().iterations_max
                 }
                 // A factorisation has given what there is.
                 StopReason::PrecisionLimit { .. } => !matches!(self.method, Method::Direct(_)),
@@ -75,7 +75,7 @@ impl Engine {
         }
     }
 
-    fn trial(&self, options: SolveOptions, entries_left: &mut u64) -> Trial {
+    fn trial(&self, options: Options, entries_left: &mut u64) -> Trial {
         if self.system().nonzeros() as u64 > *entries_left {
             return Trial::TooLong;
         }

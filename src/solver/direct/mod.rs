@@ -688,15 +688,15 @@ fn ordering_work(problem: &Problem) -> Work {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::AtomicBool;
 
     use super::*;
     use crate::gallery;
     use crate::sparse::system::LinearSystem;
+    use crate::types::cancel::CancelToken;
 
     /// Sets up and solves; returns what was prepared.
     fn solve(direct: &mut Direct, system: &LinearSystem) -> Vec<String> {
-        let unwanted = Arc::new(AtomicBool::new(false));
+        let unwanted = CancelToken::new();
         let rhs = system.rhs();
         let problem = Problem::new(system.rows(), rhs, &unwanted);
         let norm = kernel::norm2(rhs);

@@ -13,17 +13,17 @@ use std::ops::{
     Add, AddAssign, Div, DivAssign, Mul, MulAssign, Neg, Rem, RemAssign, Sub, SubAssign,
 };
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use faer::traits::{ComplexField, RealField, SimdCapabilities};
 use num_traits::{Num, One, Zero};
 use pulp::Simd;
 
+use crate::types::cancel::CancelToken;
+
 thread_local! {
     /// What the work under way on this thread looks at. A scalar's `1` is made from nothing, so there
     /// is no other way to hand it anything.
-    static WATCHED: RefCell<Option<Arc<AtomicBool>>> = const { RefCell::new(None) };
+    static WATCHED: RefCell<Option<CancelToken>> = const { RefCell::new(None) };
 }
 
 /// The work was left off because nobody wanted its result.
@@ -33,10 +33,10 @@ pub(crate) struct LeftOff;
 /// Runs faer on [`Stoppable`] scalars until it is done or `unwanted` is set; whatever it had built is
 /// freed then. Looks at `unwanted` once for every dense block, thousands of times a second.
 pub(crate) fn unless_unwanted<T>(
-    unwanted: &Arc<AtomicBool>,
+    unwanted: &CancelToken,
     work: impl FnOnce() -> T,
 ) -> Result<T, LeftOff> {
-    WATCHED.set(Some(Arc::clone(unwanted)));
+    WATCHED.set(Some(unwanted.clone()));
     let ended = catch_unwind(AssertUnwindSafe(work));
     WATCHED.set(None);
     ended.or_else(|payload| match payload.downcast::<LeftOff>() {
@@ -47,9 +47,8 @@ pub(crate) fn unless_unwanted<T>(
 
 /// Unwinds if the work under way is no longer wanted. Not a panic: no hook is run, nothing is printed.
 pub(crate) fn look_around() {
-    let unwanted = WATCHED.with_borrow(|watched| {
-        watched.as_ref().is_some_and(|unwanted| unwanted.load(Ordering::Relaxed))
-    });
+    let unwanted = WATCHED
+        .with_borrow(|watched| watched.as_ref().is_some_and(|unwanted| unwanted.is_cancelled()));
     if unwanted {
         resume_unwind(Box::new(LeftOff));
     }
@@ -423,7 +422,7 @@ mod tests {
 
     #[test]
     fn the_numbers_are_those_of_f64_to_the_bit() {
-        let unwanted = Arc::default();
+        let unwanted = CancelToken::new();
         let found = unless_unwanted(&unwanted, || product_of(Stoppable)).unwrap();
         let expected = product_of(|value| value);
         for (i, j) in (0..60).flat_map(|i| (0..70).map(move |j| (i, j))) {
@@ -433,14 +432,16 @@ mod tests {
 
     #[test]
     fn work_that_nobody_wants_any_more_is_left_off_in_the_middle() {
-        let unwanted = Arc::new(AtomicBool::new(false));
-        let asked = Arc::clone(&unwanted);
+        let unwanted = CancelToken::new();
+        let asked = unwanted.clone();
         // Work without an end: only being left off ends it.
         let ended = unless_unwanted(&unwanted, || {
             for round in 0_u64.. {
                 let product = product_of(Stoppable);
                 assert!(round < 3 && product[(0, 0)].0.is_finite());
-                asked.store(round == 2, Ordering::Relaxed);
+                if round == 2 {
+                    asked.cancel();
+                }
             }
         });
         assert_eq!(ended, Err(LeftOff));
@@ -450,7 +451,7 @@ mod tests {
 
     #[test]
     fn a_panic_stays_a_panic() {
-        let unwanted = Arc::default();
+        let unwanted = CancelToken::new();
         let panicked = catch_unwind(|| unless_unwanted(&unwanted, || resume_unwind(Box::new(7))));
         assert_eq!(panicked.map(|_: Result<(), _>| ()).unwrap_err().downcast_ref(), Some(&7));
     }

@@ -7,7 +7,7 @@ use crate::entries::inquiry::{BoundKind, EntryAnswer, InquiryFault, InquiryOptio
 use crate::entries::{Accuracy, EntryEnd, EntryMethod, Patience};
 use crate::sparse::system::LinearSystem;
 use crate::types::accuracy::{self, StatedBound};
-use crate::types::options::{MethodName, SolveOptions};
+use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{Outcome, Step, StopReason};
 
 /// Tolerance of a solve for one part of relative accuracy: entries are smaller than `‖x‖∞`, and errors larger than
@@ -48,12 +48,12 @@ impl Solved {
         options: &InquiryOptions,
         budget: &mut Budget,
     ) -> Result<Self, InquiryFault> {
-        let default = SolveOptions::default();
+        let default = Options::default();
         let tolerance = match options.accuracy {
             Accuracy::Absolute(_) => default.tolerance,
             Accuracy::Relative(part) => TOLERANCE_PART * part,
         };
-        let solve_options = SolveOptions {
+        let solve_options = Options {
             tolerance: tolerance.clamp(TOLERANCE_MIN, default.tolerance),
             memory_bytes_max: options.memory_bytes_max,
             ..default
@@ -103,7 +103,7 @@ impl Solved {
             return false;
         }
         self.rounds += 1;
-        let options = SolveOptions { tolerance, ..options.clone() };
+        let options = Options { tolerance, ..options.clone() };
         let (system, analysis) = (self.engine.system().clone(), self.engine.analysis().clone());
         let engine = Engine::new(system, analysis, Some(self.x.clone()), options);
         let closer = engine.map_err(InquiryFault::from);

@@ -1,12 +1,10 @@
 //! The set-up of a method made apart from whoever iterates with it: a factor, ILU or multigrid of a
 //! snapshot of the system. Owned and `Send`; what came of it is taken over where the method is at home.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use crate::method::Method;
 use crate::method::snapshot::Snapshot;
 use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
 /// The next step of a method's set-up.
@@ -38,7 +36,7 @@ pub(crate) enum Objection {
 }
 
 impl MethodTask {
-    pub fn run(self, unwanted: &Arc<AtomicBool>) -> MethodParts {
+    pub fn run(self, unwanted: &CancelToken) -> MethodParts {
         let Self { mut method, snapshot, memory_bytes_max, generation } = self;
         let problem = of_snapshot(&snapshot, memory_bytes_max, unwanted);
         let mut iterate = Iterate { x: vec![], r: vec![], norm: 1.0, is_true: false };
@@ -58,17 +56,17 @@ impl MethodTask {
     }
 
     /// What it is foreseen to take.
-    pub fn work(&self, unwanted: &Arc<AtomicBool>) -> Work {
+    pub fn work(&self, unwanted: &CancelToken) -> Work {
         self.method.next_work(&self.problem(unwanted))
     }
 
     /// Bytes held at the peak, snapshot included.
-    pub fn peak_bytes(&self, unwanted: &Arc<AtomicBool>) -> u64 {
+    pub fn peak_bytes(&self, unwanted: &CancelToken) -> u64 {
         let step = self.method.next_step_bytes(&self.problem(unwanted));
         self.snapshot.memory_bytes() + self.method.memory_bytes() + step
     }
 
-    fn problem<'a>(&'a self, unwanted: &'a Arc<AtomicBool>) -> Problem<'a> {
+    fn problem<'a>(&'a self, unwanted: &'a CancelToken) -> Problem<'a> {
         of_snapshot(&self.snapshot, self.memory_bytes_max, unwanted)
     }
 }
@@ -77,7 +75,7 @@ impl MethodTask {
 fn of_snapshot<'a>(
     snapshot: &'a Snapshot,
     memory_bytes_max: u64,
-    unwanted: &'a Arc<AtomicBool>,
+    unwanted: &'a CancelToken,
 ) -> Problem<'a> {
     let problem = Problem::new(snapshot.rows(), snapshot.rhs(), unwanted);
     Problem { threshold: 1.0, memory_bytes_max, ..problem }

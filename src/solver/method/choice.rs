@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::method::hybrid::Candidate;
 use crate::method::{Method, with_preconditioner};
-use crate::types::options::{MethodName, PreconditionerName, SolveOptions};
+use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::StopReason;
 
 /// What was chosen for a system, and why.
@@ -19,18 +19,14 @@ pub struct Selection {
 /// The candidate in force, and those that are tried next.
 #[derive(Debug)]
 pub(crate) struct Choice {
-    pub options: SolveOptions,
+    pub options: Options,
     pub candidate: Candidate,
     pub candidates: VecDeque<Candidate>,
     pub selection: Selection,
 }
 
 impl Choice {
-    pub fn of(
-        candidate: Candidate,
-        candidates: VecDeque<Candidate>,
-        options: SolveOptions,
-    ) -> Self {
+    pub fn of(candidate: Candidate, candidates: VecDeque<Candidate>, options: Options) -> Self {
         let selection = Selection {
             method: candidate.method,
             preconditioner: candidate.preconditioner,

@@ -154,11 +154,11 @@ unsafe fn correct_row<const REACH: u8>(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use super::*;
     use crate::gallery;
     use crate::sparse::system::LinearSystem;
+    use crate::types::cancel::CancelToken;
 
     /// Sweeps as the definition has them, on a dense copy.
     fn swept(system: &LinearSystem, weight: f64, sweep: Sweep, x: &mut [f64]) {
@@ -175,7 +175,7 @@ mod tests {
 
     fn check(weight: f64, sweep: Sweep) {
         let system = gallery::diagonally_dominant(300, 1_500, 5).unwrap();
-        let unwanted = Arc::default();
+        let unwanted = CancelToken::new();
         let problem = Problem::new(system.rows(), system.rhs(), &unwanted);
         let start = vec![0.5; 300];
         let r = vec![0.0; 300];

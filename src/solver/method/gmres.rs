@@ -336,17 +336,17 @@ fn normalise(v: &mut [f64], length: f64) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use super::*;
     use crate::gallery;
     use crate::preconditioner::amg::Symmetry;
     use crate::sparse::system::LinearSystem;
+    use crate::types::cancel::CancelToken;
     use crate::types::options::PreconditionerName;
 
     /// The largest departure of `VᵀV` from the identity after `steps`.
     fn departure(system: &LinearSystem, steps: usize) -> f64 {
-        let unwanted = Arc::default();
+        let unwanted = CancelToken::new();
         let problem = Problem::new(system.rows(), system.rhs(), &unwanted);
         let r = system.rhs().to_vec();
         let norm = kernel::norm2(&r);

@@ -7,7 +7,7 @@ use crate::direct::Shape;
 use crate::method::neighbourhood::{self, Extent};
 use crate::method::with_preconditioner;
 use crate::sparse::system::Rows;
-use crate::types::options::{MethodName, PreconditionerName, SolveOptions};
+use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::Refusal;
 
 /// One method to try.
@@ -76,7 +76,7 @@ const REFUTING_PRODUCTS_MAX: u64 = 512;
 pub(crate) fn candidates(
     analysis: &Analysis,
     rows: Rows,
-    options: &SolveOptions,
+    options: &Options,
 ) -> Result<Vec<Candidate>, Refusal> {
     if options.method == MethodName::Hybrid {
         let mut all = portfolio(analysis, rows);
@@ -263,7 +263,7 @@ fn fallback(analysis: &Analysis) -> Option<Candidate> {
 
 /// The damping in force. What `hybrid` chooses by itself runs undamped: that is what its certainty is
 /// proven for.
-pub(crate) fn damping(options: &SolveOptions) -> f64 {
+pub(crate) fn damping(options: &Options) -> f64 {
     if options.method == MethodName::Hybrid { 1.0 } else { options.damping }
 }
 
@@ -304,7 +304,7 @@ pub(crate) fn direct_flops_max(analysis: &Analysis) -> f64 {
 
 /// What a factorization may cost after an iterative method has stalled: as much time as the default limit of iterations.
 pub(crate) fn fallback_flops_max(analysis: &Analysis) -> f64 {
-    let iterations = SolveOptions::default().iterations_max as f64;
+    let iterations = Options::default().iterations_max as f64;
     let iteration_flops = 8.0 * analysis.nonzeros as f64;
     (DENSE_ADVANTAGE * iterations * iteration_flops).max(direct_flops_max(analysis))
 }
@@ -354,7 +354,7 @@ fn suitable_preconditioner(
 }
 
 /// Refuses what cannot work.
-fn refuse(analysis: &Analysis, rows: Rows, options: &SolveOptions) -> Result<(), Refusal> {
+fn refuse(analysis: &Analysis, rows: Rows, options: &Options) -> Result<(), Refusal> {
     let method = options.method;
     let preconditioner = options.preconditioner.unwrap_or(PreconditionerName::None);
     let divides = match method {
@@ -383,11 +383,7 @@ fn refuse(analysis: &Analysis, rows: Rows, options: &SolveOptions) -> Result<(),
 /// theorem that they do not converge (see [`Analysis::prospect`]); with both signs they do only on an
 /// H-matrix as far as theorems go, so a proof that it is none is looked for. The search costs up to
 /// [`REFUTING_PRODUCTS_MAX`] products with `A`; where it proves nothing, the method may try.
-fn refuse_relaxation(
-    analysis: &Analysis,
-    rows: Rows,
-    options: &SolveOptions,
-) -> Result<(), Refusal> {
+fn refuse_relaxation(analysis: &Analysis, rows: Rows, options: &Options) -> Result<(), Refusal> {
     let method = options.method;
     let refusal =
         |evidence| Err(Refusal::WrongClass { method, evidence, instead: MethodName::Hybrid });
@@ -434,7 +430,7 @@ fn refuse_cg(analysis: &Analysis, rows: Rows) -> Result<(), Refusal> {
 }
 
 /// Whether a method converges for this matrix for certain, however slowly.
-pub(crate) fn certain(analysis: &Analysis, candidate: &Candidate, options: &SolveOptions) -> bool {
+pub(crate) fn certain(analysis: &Analysis, candidate: &Candidate, options: &Options) -> bool {
     let definite = analysis.definiteness == Definiteness::Positive;
     match candidate.method {
         MethodName::Jacobi => analysis.h_matrix.is_some() && damping(options) <= 1.0,
@@ -455,7 +451,7 @@ mod tests {
     use crate::sparse::system::{LinearSystem, MatrixArrays};
     use crate::types::outcome::{Outcome, Step};
 
-    fn last(system: &LinearSystem, options: &SolveOptions) -> Candidate {
+    fn last(system: &LinearSystem, options: &Options) -> Candidate {
         let analysis = Analysis::of(system);
         candidates(&analysis, system.rows(), options).unwrap().pop().unwrap()
     }
@@ -465,7 +461,7 @@ mod tests {
         let system = gallery::diagonally_dominant(500, 2_500, 3).unwrap();
         for preconditioner in [None, Some(PreconditionerName::Ilu), Some(PreconditionerName::None)]
         {
-            let options = SolveOptions { preconditioner, damping: 1.9, ..SolveOptions::default() };
+            let options = Options { preconditioner, damping: 1.9, ..Options::default() };
             let found = last(&system, &options);
             assert_eq!(found.method, MethodName::GaussSeidel);
             assert_eq!(found.preconditioner, PreconditionerName::None);
@@ -476,7 +472,7 @@ mod tests {
 
     fn first(system: &LinearSystem) -> (MethodName, PreconditionerName) {
         let analysis = Analysis::of(system);
-        let all = candidates(&analysis, system.rows(), &SolveOptions::default()).unwrap();
+        let all = candidates(&analysis, system.rows(), &Options::default()).unwrap();
         (all[0].method, all[0].preconditioner)
     }
 
@@ -505,8 +501,7 @@ mod tests {
     fn an_iteration_that_is_slow_after_all_gives_way_to_multigrid() {
         let system = gallery::resistor_grid(57, 1).unwrap();
         let mut engine =
-            Engine::new(system.clone(), Analysis::of(&system), None, SolveOptions::default())
-                .unwrap();
+            Engine::new(system.clone(), Analysis::of(&system), None, Options::default()).unwrap();
         assert_eq!(engine.selection().preconditioner, PreconditionerName::Jacobi);
         while !matches!(engine.step(), Step::Finished(_)) {}
         assert!(matches!(engine.outcome(), Some(Outcome::Converged { .. })));
@@ -525,7 +520,7 @@ mod tests {
             let system = LinearSystem::new(matrix, rhs).unwrap();
             let analysis = Analysis::of(&system);
             assert!(analysis.h_matrix.is_none());
-            Engine::new(system, analysis, None, SolveOptions::default()).unwrap()
+            Engine::new(system, analysis, None, Options::default()).unwrap()
         };
         let mut steps = std::iter::repeat_with(|| engine.step()).take(60);
         let finished = steps.find_map(|step| match step {
@@ -542,6 +537,6 @@ mod tests {
         let values = vec![1.0, 0.0, 10.0, 1.0];
         let system =
             LinearSystem::assemble(2, 2, MatrixArrays::Dense { values }, vec![1.0; 2]).unwrap();
-        assert_eq!(last(&system, &SolveOptions::default()).method, MethodName::Direct);
+        assert_eq!(last(&system, &Options::default()).method, MethodName::Direct);
     }
 }

@@ -19,7 +19,7 @@ use crate::preconditioner::amg::Symmetry;
 use crate::preconditioner::{Blueprint, Diagonals};
 use crate::sparse::iterate::{Advance, Iterate, Problem};
 use crate::sparse::system::Rows;
-use crate::types::options::{MethodName, PreconditionerName, SolveOptions};
+use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::Work;
 
 use self::bicgstab::Bicgstab;
@@ -42,7 +42,7 @@ pub(crate) enum Method {
 
 impl Method {
     /// The method a candidate names. O(1): vectors are allocated by the first step.
-    pub fn of(candidate: &Candidate, options: &SolveOptions) -> Self {
+    pub fn of(candidate: &Candidate, options: &Options) -> Self {
         let blueprint = blueprint(candidate);
         match candidate.method {
             MethodName::Jacobi => Self::Jacobi(Jacobi::new(hybrid::damping(options))),

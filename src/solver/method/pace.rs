@@ -53,17 +53,17 @@ impl Pace {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use super::*;
     use crate::gallery;
+    use crate::types::cancel::CancelToken;
 
     /// The iteration before which a fall by `factor` each is objected to, of at most 200.
     fn objected(factor: f64, flops_max: f64) -> Option<u64> {
         let system = gallery::poisson_2d(4, 1).unwrap();
         let mut pace = Pace::within(flops_max);
         (0..200).find(|&iteration| {
-            let unwanted = Arc::default();
+            let unwanted = CancelToken::new();
             let problem = Problem::new(system.rows(), system.rhs(), &unwanted);
             let problem = Problem { threshold: 1e-8, iteration, ..problem };
             let norm = factor.powi(iteration as i32);

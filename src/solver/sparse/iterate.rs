@@ -1,11 +1,9 @@
 //! What every method works on: the problem as it stands and the iterate `(x, r)`, which all methods
 //! share, so that a solve can change its method without losing anything.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use crate::sparse::kernel;
 use crate::sparse::system::Rows;
+use crate::types::cancel::CancelToken;
 use crate::types::options::MethodName;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
@@ -26,7 +24,7 @@ pub(crate) struct Problem<'a> {
     /// What the method's own vectors and factors may take.
     pub memory_bytes_max: u64,
     /// Set when nobody wants the result any more; what takes long looks at it.
-    pub unwanted: &'a Arc<AtomicBool>,
+    pub unwanted: &'a CancelToken,
 }
 
 /// `A[row, col]` is what the rows hold and this difference.
@@ -46,7 +44,7 @@ impl EntryDifference {
 
 impl<'a> Problem<'a> {
     /// Every row counts, nothing is corrected, and no memory is short.
-    pub fn new(rows: Rows<'a>, rhs: &'a [f64], unwanted: &'a Arc<AtomicBool>) -> Self {
+    pub fn new(rows: Rows<'a>, rhs: &'a [f64], unwanted: &'a CancelToken) -> Self {
         Self {
             rows,
             corrections: &[],

@@ -1,6 +1,7 @@
 //! Options, updates and outcomes: the plain values that all other modules exchange.
 
 pub mod accuracy;
+pub mod cancel;
 pub mod correction;
 pub mod memory_fault;
 pub mod options;

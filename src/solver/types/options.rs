@@ -131,9 +131,9 @@ named!(MethodName);
 named!(PreconditionerName);
 named!(Sweep);
 
-/// Everything a solve can be told. Build with `SolveOptions { method, ..Default::default() }`.
+/// Everything a solve can be told. Build with `Options { method, ..Default::default() }`.
 #[derive(Debug, Clone, PartialEq)]
-pub struct SolveOptions {
+pub struct Options {
     pub method: MethodName,
     /// `None` lets the method choose what suits the system.
     pub preconditioner: Option<PreconditionerName>,
@@ -157,7 +157,7 @@ pub struct SolveOptions {
     pub memory_bytes_max: u64,
 }
 
-impl Default for SolveOptions {
+impl Default for Options {
     fn default() -> Self {
         Self {
             method: MethodName::Hybrid,
@@ -178,13 +178,13 @@ impl Default for SolveOptions {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("`{member}` must be {expected}, found {found}")]
 pub struct OptionFault {
-    /// The member's name, as in [`SolveOptions`].
+    /// The member's name, as in [`Options`].
     pub member: &'static str,
     pub expected: &'static str,
     pub found: String,
 }
 
-impl SolveOptions {
+impl Options {
     /// Checks every range and reports all that are broken, in the order of the members.
     pub fn faults(&self) -> Vec<OptionFault> {
         let checks: [(bool, &'static str, &'static str, String); 6] = [

@@ -45,7 +45,7 @@ pub struct RhsPlace {
 /// Edits of one value take effect in their order, each seeing what the one before it left. Setting an
 /// entry to 0 deletes it; setting one that is not stored makes it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct CostDelta {
+pub struct Update {
     rhs: Vec<Edit<RhsPlace>>,
     entries: Vec<Edit<EntryPlace>>,
 }
@@ -99,7 +99,7 @@ impl fmt::Display for DeltaMember {
     }
 }
 
-impl CostDelta {
+impl Update {
     /// Appends an edit of `b[row]`.
     pub fn edit_rhs(&mut self, row: usize, change: Change, old_value: Option<f64>) {
         self.rhs.push(Edit { place: RhsPlace { row }, change, old_value });
@@ -150,7 +150,7 @@ impl CostDelta {
         merged
     }
 
-    /// See [`CostDelta::merged`].
+    /// See [`Update::merged`].
     pub fn merge(&mut self, later: Self) {
         *self = Self::merged([std::mem::take(self), later]);
     }
@@ -304,11 +304,11 @@ mod tests {
 
     fn check(edits: &[(Change, Option<f64>)], expected: &[(Change, Option<f64>)]) {
         let one = |(change, old_value): &(Change, Option<f64>)| {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             delta.edit_rhs(3, *change, *old_value);
             delta
         };
-        let merged = CostDelta::merged(edits.iter().map(one));
+        let merged = Update::merged(edits.iter().map(one));
         let expected: Vec<_> = expected.iter().map(|(c, o)| edit(*c, *o)).collect();
         assert_eq!(merged.rhs(), expected);
     }
@@ -371,7 +371,7 @@ mod tests {
     }
 
     /// Plays edits one after the other; `None` if one of them does not hold.
-    fn played(delta: &CostDelta, mut held: [f64; 3]) -> Option<[f64; 3]> {
+    fn played(delta: &Update, mut held: [f64; 3]) -> Option<[f64; 3]> {
         for edit in delta.rhs() {
             held[edit.place.row] = edit.outcome(held[edit.place.row]).ok()?;
         }
@@ -381,18 +381,18 @@ mod tests {
     proptest! {
         #[test]
         fn a_merged_delta_does_what_its_parts_do_in_order(edits in changes(), start in -2i32..2) {
-            let mut whole = CostDelta::default();
-            let mut step_by_step = CostDelta::default();
+            let mut whole = Update::default();
+            let mut step_by_step = Update::default();
             for (row, change, old_value) in edits {
                 whole.edit_rhs(row, change, old_value);
-                let mut one = CostDelta::default();
+                let mut one = Update::default();
                 one.edit_rhs(row, change, old_value);
                 step_by_step.merge(one);
             }
             let held = [f64::from(start); 3];
             let expected = played(&whole, held);
             // Small integers: sums are exact in every order.
-            prop_assert_eq!(played(&CostDelta::merged([whole.clone()]), held), expected);
+            prop_assert_eq!(played(&Update::merged([whole.clone()]), held), expected);
             prop_assert_eq!(played(&step_by_step, held), expected);
             let mut faults = vec![];
             let planned = plan(

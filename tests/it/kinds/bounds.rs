@@ -1,6 +1,6 @@
 //! Live systems of which nothing is proven: whatever method keeps them, each state says how far off it is.
 
-use weir_solver::{BoundKind, Change, CostDelta, MethodName, SolveOptions};
+use weir_solver::{BoundKind, Change, MethodName, Options, Update};
 
 use super::live::{self, live_solve, rest};
 use super::{connect, largest};
@@ -31,9 +31,9 @@ fn circuit(draws: &mut Draws, n: usize) -> Dense {
 }
 
 /// A load or an entry changes, in a symmetric matrix two.
-fn change(draws: &mut Draws, a: &mut Dense, b: &mut [f64], is_symmetric: bool) -> CostDelta {
+fn change(draws: &mut Draws, a: &mut Dense, b: &mut [f64], is_symmetric: bool) -> Update {
     let (i, j) = (draws.below(b.len()), draws.below(b.len()));
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     if draws.below(2) == 0 {
         b[i] += draws.whole(8) / 8.0;
         delta.edit_rhs(i, Change::Set(b[i]), None);
@@ -55,7 +55,7 @@ fn check(method: MethodName, is_symmetric: bool, seed: u64, (states, above): (&m
     let n = if seed < 4 { 202 } else { 5 + draws.below(25) };
     let mut a = if is_symmetric { structure(&mut draws, n) } else { circuit(&mut draws, n) };
     let mut b: Vec<f64> = (0..n).map(|_| draws.whole(8) / 8.0).collect();
-    let options = SolveOptions { method, ..SolveOptions::default() };
+    let options = Options { method, ..Options::default() };
     let mut live = live_solve(&a, &b, options.clone());
     for turn in 0..8 {
         let delta = change(&mut draws, &mut a, &mut b, is_symmetric);

@@ -10,7 +10,7 @@ use weir::session::solve::live::{Accepted, LiveSolve, Worked};
 use weir::session::solve::{CostVerdict, FinishedSetUp, SourcedDelta};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, Outcome, Step};
-use weir_solver::{Change, CostDelta, SolveOptions};
+use weir_solver::{Change, Options, Update};
 
 use super::{assert_solved, connect, largest, solve};
 use crate::support::{Dense, Draws, system_of};
@@ -38,7 +38,7 @@ pub fn rest(live: &mut LiveSolve) -> usize {
 }
 
 /// Works a change of nobody in particular in.
-pub fn change(live: &mut LiveSolve, delta: CostDelta) -> CostVerdict {
+pub fn change(live: &mut LiveSolve, delta: Update) -> CostVerdict {
     let update = SourcedDelta::new(delta, None);
     live.accept(update, Default::default(), &mut Accepted::default(), None, Moment::default())
 }
@@ -86,7 +86,7 @@ impl Grid {
     }
 
     /// Something happens; what the session is told.
-    fn change(&mut self, draws: &mut Draws) -> CostDelta {
+    fn change(&mut self, draws: &mut Draws) -> Update {
         let before = (self.a.clone(), self.b.clone());
         let bus = draws.below(self.b.len());
         match draws.below(6) {
@@ -112,7 +112,7 @@ impl Grid {
             _ => self.b[bus] += draws.whole(8) / 8.0,
         }
         self.a = self.matrix();
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         for row in 0..self.b.len() {
             if self.b[row] != before.1[row] {
                 delta.edit_rhs(row, Change::Set(self.b[row]), None);
@@ -135,7 +135,7 @@ struct Seen {
     badly_scaled: usize,
 }
 
-pub fn live_solve(a: &Dense, b: &[f64], options: SolveOptions) -> LiveSolve {
+pub fn live_solve(a: &Dense, b: &[f64], options: Options) -> LiveSolve {
     let system = system_of(a, b.to_vec());
     let analysis = Analysis::of(&system);
     let mut engine = Engine::new(system, analysis, None, options).unwrap();
@@ -147,7 +147,7 @@ pub fn live_solve(a: &Dense, b: &[f64], options: SolveOptions) -> LiveSolve {
 
 /// Holds the session against a new solve of the same system; how that ended.
 fn compare(live: &mut LiveSolve, a: &Dense, b: &[f64], what: &str) -> (bool, bool) {
-    let new = solve(system_of(a, b.to_vec()), SolveOptions::default());
+    let new = solve(system_of(a, b.to_vec()), Options::default());
     let is_solved = matches!(new.outcome, Outcome::Converged { .. });
     assert_eq!(live.engine().is_settled(), is_solved, "{what}, {:?}", new.outcome);
     let known = |parts: &[weir_solver::Undetermined]| {
@@ -179,9 +179,9 @@ fn a_small_system_that_becomes_singular_is_noticed_although_x_still_fits() {
         let n = 2 + draws.below(5);
         let mut a: Dense = (0..n).map(|_| (0..n).map(|_| draws.whole(2)).collect()).collect();
         let mut b: Vec<f64> = (0..n).map(|_| draws.whole(3)).collect();
-        let mut live = live_solve(&a, &b, SolveOptions::default());
+        let mut live = live_solve(&a, &b, Options::default());
         for turn in 0..6 {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             let (row, other) = (draws.below(n), draws.below(n));
             match draws.below(3) {
                 0 => {
@@ -221,10 +221,10 @@ fn a_residual_that_64_bits_cannot_have_is_not_asked_of_a_live_session_either() {
     connect(&mut a, (2, 3), 1.0);
     a[0][0] += 1.0;
     let mut b = vec![-5.0, -3.0, 5.0, 4.0];
-    let mut live = live_solve(&a, &b, SolveOptions::default());
+    let mut live = live_solve(&a, &b, Options::default());
     compare(&mut live, &a, &b, "as it was opened");
     b[2] += 0.5;
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(2, Change::Add(0.5), None);
     change(&mut live, delta);
     rest(&mut live);
@@ -234,7 +234,7 @@ fn a_residual_that_64_bits_cannot_have_is_not_asked_of_a_live_session_either() {
 fn check(seed: u64, seen: &mut Seen) {
     let mut draws = Draws::seeded(10_000 + seed);
     let mut grid = Grid::drawn(&mut draws);
-    let mut live = live_solve(&grid.a, &grid.b, SolveOptions::default());
+    let mut live = live_solve(&grid.a, &grid.b, Options::default());
     for at in 0..8 {
         let delta = grid.change(&mut draws);
         let verdict = change(&mut live, delta);
@@ -256,9 +256,9 @@ fn a_factor_is_kept_for_as_long_as_only_b_changes() {
     for ground in [1e12, 0.0] {
         a[0][0] += ground;
         let mut b = vec![0.0; 40];
-        let mut live = live_solve(&a, &b, SolveOptions::default());
+        let mut live = live_solve(&a, &b, Options::default());
         for turn in 0..5 {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             for (bus, load) in [(39, 0.25), (20, -0.25)] {
                 b[bus] += load;
                 delta.edit_rhs(bus, Change::Add(load), None);

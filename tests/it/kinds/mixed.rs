@@ -1,11 +1,10 @@
 //! Systems that are singular in several ways at once, and others that only look so.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
-use weir_solver::SolveOptions;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Engine, Outcome, Step};
+use weir_solver::{CancelToken, Options};
 
 use super::{connect, solve};
 use crate::support::{Dense, Draws, system_of};
@@ -107,7 +106,7 @@ fn a_system_that_is_singular_in_many_ways_is_told_all_of_them() {
         let known: Vec<f64> = a.iter().map(|_| draws.whole(4)).collect();
         let dot = |row: &Vec<f64>| row.iter().zip(&known).map(|(a, x)| a * x).sum();
         let b = a.iter().map(dot).collect();
-        let said = solve(system_of(&a, b), SolveOptions::default());
+        let said = solve(system_of(&a, b), Options::default());
         let what = format!("seed {seed}, {} unknowns, {open} open", a.len());
         assert!(matches!(said.outcome, Outcome::Converged { .. }), "{what}: {:?}", said.outcome);
         assert_eq!(said.undetermined.len(), open, "{what}");
@@ -124,12 +123,16 @@ fn a_solve_that_is_left_off_at_any_step_says_the_same_when_it_goes_on() {
         let b = a.iter().map(|_| draws.whole(4)).collect();
         let system = system_of(&a, b);
         let solve = |left_off_at: usize| {
-            let (options, analysis) = (SolveOptions::default(), Analysis::of(&system));
+            let (options, analysis) = (Options::default(), Analysis::of(&system));
             let mut engine = Engine::new(system.clone(), analysis, None, options).unwrap();
-            let unwanted = Arc::new(AtomicBool::new(false));
-            engine.heed(Arc::clone(&unwanted));
+            let unwanted = CancelToken::new();
+            engine.heed(unwanted.clone());
             for step in 0..1_000 {
-                unwanted.store(step == left_off_at, Ordering::Relaxed);
+                if step == left_off_at {
+                    unwanted.cancel()
+                } else {
+                    unwanted.reset()
+                }
                 if let Step::Finished(outcome) = engine.step() {
                     return (
                         step,
@@ -184,7 +187,7 @@ fn a_large_step_of_an_interior_point_method_is_not_taken_for_singular() {
             }
         }
         let b = (0..n).map(|_| draws.whole(9)).collect();
-        let said = solve(system_of(&a, b), SolveOptions::default());
+        let said = solve(system_of(&a, b), Options::default());
         let is_solved = matches!(said.outcome, Outcome::Converged { .. });
         assert!(is_solved && said.undetermined.is_empty(), "seed {seed}: {:?}", said.outcome);
     }

@@ -11,7 +11,7 @@ use weir::protocol::validators::Validators;
 use weir::swarm::duty::{Declined, Duty, Proposal, Testimony, Updates};
 use weir::swarm::message::{Answer, Task};
 use weir_solver::advanced::{LinearSystem, MatrixArrays};
-use weir_solver::{Change, CostDelta};
+use weir_solver::{Change, Update};
 
 use super::{Link, Pair};
 use crate::http::client::get;
@@ -27,7 +27,7 @@ fn hold(version: u64, b: f64) -> Duty {
 }
 
 fn add(after: u64, value: f64) -> Duty {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(0, Change::Add(value), None);
     Duty::Apply(vec![Arc::new(Updates { after: SystemVersion(after), deltas: vec![delta] })])
 }

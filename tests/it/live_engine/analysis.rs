@@ -6,7 +6,7 @@ use weir_solver::advanced::SetUpJob;
 use super::*;
 
 fn set(live: &mut LiveEngine, model: &mut Model, row: usize, col: usize, value: f64) {
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     model.set_entry(&mut delta, row, col, value);
     live.apply(&delta).expect("what the model holds is held");
 }

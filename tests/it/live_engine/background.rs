@@ -1,6 +1,7 @@
 //! Set-ups that are made apart from their engine while costs change: whatever has changed by the time they
 //! come home, what is settled solves the system as it stands, and no bound is violated.
 
+use weir_solver::CancelToken;
 use weir_solver::advanced::{SetUp, SetUpJob};
 
 use super::*;
@@ -9,7 +10,7 @@ use super::*;
 fn change_values(live: &mut LiveEngine, model: &mut Model, draws: &mut Draws, count: usize) {
     let n = model.b.len();
     for _ in 0..count {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         let (row, added) = (draws.below(n), draws.number());
         let value = model.b[row] + added;
         model.set_rhs(&mut delta, row, value);
@@ -181,7 +182,7 @@ fn a_storm_that_outruns_every_factor_pays_for_few() {
         attempts += usize::from(job.is_some());
         // Everything changes while it is out.
         for row in 0..n {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             let grown = model.a[row][row] * 1.001;
             model.set_entry(&mut delta, row, row, grown);
             live.apply(&delta).unwrap();
@@ -214,7 +215,7 @@ fn a_storm_that_sinks_every_witness_pays_for_few() {
         attempts += usize::from(job.is_some());
         // Some diagonals fall so far that their rows sink, and rise again.
         for _ in 0..10 {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             let row = draws.below(144);
             let value = if round % 2 == 0 { 2.0 } else { 4.0 };
             model.set_entry(&mut delta, row, row, value);
@@ -228,7 +229,7 @@ fn a_storm_that_sinks_every_witness_pays_for_few() {
     }
     assert!((2..=16 + changes / 16).contains(&attempts), "{attempts} of {changes}, {nonzeros}");
     for row in 0..144 {
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         model.set_entry(&mut delta, row, row, 4.5);
         live.apply(&delta).unwrap();
     }
@@ -251,7 +252,7 @@ fn a_witness_that_comes_home_is_one_of_the_matrix_as_it_is() {
         change_values(&mut live, &mut model, &mut draws, changed);
         if !holds {
             // No H-matrix any more: a row is far from dominant.
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             let halved = 0.2 * model.a[60][60];
             model.set_entry(&mut delta, 60, 60, halved);
             live.apply(&delta).unwrap();
@@ -268,7 +269,7 @@ fn a_witness_that_comes_home_is_one_of_the_matrix_as_it_is() {
 }
 
 /// Taken over before its first step, so that nothing is set up.
-fn unprepared(system: LinearSystem, options: SolveOptions) -> LiveEngine {
+fn unprepared(system: LinearSystem, options: Options) -> LiveEngine {
     let analysis = Analysis::of(&system);
     LiveEngine::of(Engine::new(system, analysis, None, options).unwrap()).unwrap()
 }
@@ -284,7 +285,7 @@ fn what_a_method_is_given_for_an_older_matrix_serves_the_present_one() {
         let system = gallery::poisson_2d(18, 1).unwrap();
         let mut model = Model::of(&system);
         let mut draws = Draws::seeded(33);
-        let options = SolveOptions { method, preconditioner, ..Default::default() };
+        let options = Options { method, preconditioner, ..Default::default() };
         let mut live = unprepared(system, options);
         let mut steps = 0;
         while let Some(job) = live.detach(EngineName::Iteration) {
@@ -295,7 +296,7 @@ fn what_a_method_is_given_for_an_older_matrix_serves_the_present_one() {
             change_values(&mut live, &mut model, &mut draws, 10);
             if method != MethodName::Cg {
                 // The pattern grows between one step and the next.
-                let mut delta = CostDelta::default();
+                let mut delta = Update::default();
                 let (row, col) = (draws.below(150), 150 + draws.below(150));
                 model.set_entry(&mut delta, row, col, -0.1);
                 model.set_entry(&mut delta, col, row, -0.1);
@@ -316,7 +317,7 @@ fn a_stale_factor_is_renewed_when_going_on_would_take_longer() {
     let mut model = Model::of(&system);
     let mut live = of_method(system, MethodName::Direct);
     // Half as much again: each refinement leaves nearly half of the residual.
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     for row in 0..model.b.len() {
         for col in 0..model.b.len() {
             if model.a[row][col] != 0.0 {
@@ -376,12 +377,12 @@ fn a_set_up_that_is_lost_costs_nothing_but_itself() {
 fn nobody_waits_for_a_set_up_that_is_no_longer_wanted() {
     let system = gallery::poisson_2d(40, 1).unwrap();
     let mut live = of_method(system, MethodName::Hybrid);
-    let unwanted = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let unwanted = CancelToken::new();
     live.heed(unwanted.clone());
     let plan = made(&mut live, EngineName::Path);
     take_over(&mut live, plan);
     let job = live.detach(EngineName::Path).unwrap();
-    unwanted.store(true, std::sync::atomic::Ordering::Relaxed);
+    unwanted.cancel();
     let set_up = job.run();
     assert_eq!((set_up.work().nonzeros, set_up.memory_bytes()), (0, 0));
 }

@@ -15,8 +15,7 @@ fn check_follows(method: MethodName, seed: u64) {
         MethodName::Jacobi | MethodName::GaussSeidel => None,
         _ => Some(PreconditionerName::Jacobi),
     };
-    let mut live =
-        solved(system, SolveOptions { method, preconditioner, ..SolveOptions::default() });
+    let mut live = solved(system, Options { method, preconditioner, ..Options::default() });
     let own: Vec<f64> = (0..n).map(|row| model.a[row][row]).collect();
     let mut set_ups = 0;
     for step in 0..300 {
@@ -24,7 +23,7 @@ fn check_follows(method: MethodName, seed: u64) {
         for _ in 0..=draws.below(3) {
             let row = draws.below(n);
             let grown = own[row] * 10f64.powf(1.5 + 1.5 * draws.number());
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             model.set_entry(&mut delta, row, row, grown);
             live.apply(&delta).expect("what the model holds is held");
             if draws.below(2) == 0 {

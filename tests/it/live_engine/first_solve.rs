@@ -6,9 +6,8 @@ use weir_solver::advanced::{SetUp, SetUpJob};
 use super::*;
 
 /// The methods with a set-up worth leaving for, on systems that they solve.
-fn cases() -> Vec<(&'static str, LinearSystem, SolveOptions)> {
-    let options =
-        |method, preconditioner| SolveOptions { method, preconditioner, ..SolveOptions::default() };
+fn cases() -> Vec<(&'static str, LinearSystem, Options)> {
+    let options = |method, preconditioner| Options { method, preconditioner, ..Options::default() };
     let (amg, ilu) = (Some(PreconditionerName::Amg), Some(PreconditionerName::Ilu));
     let poisson = || gallery::poisson_2d(25, 1).unwrap();
     let wind = || gallery::convection_diffusion(25, 20.0, 1).unwrap();
@@ -21,7 +20,7 @@ fn cases() -> Vec<(&'static str, LinearSystem, SolveOptions)> {
     ]
 }
 
-fn opened(system: LinearSystem, options: SolveOptions) -> Engine {
+fn opened(system: LinearSystem, options: Options) -> Engine {
     let analysis = Analysis::of(&system);
     Engine::new(system, analysis, None, options).expect("a method that fits")
 }
@@ -60,7 +59,7 @@ fn a_solve_whose_set_ups_are_made_apart_comes_to_the_same() {
 fn a_method_that_turns_out_unfit_while_it_is_set_up_apart_gives_way() {
     // A factorisation of 1 MB at most: hybrid goes on with what fits.
     let system = gallery::poisson_2d(80, 1).unwrap();
-    let options = SolveOptions { memory_bytes_max: 1_000_000, ..SolveOptions::default() };
+    let options = Options { memory_bytes_max: 1_000_000, ..Options::default() };
     let mut expected = opened(system.clone(), options.clone());
     let mut switches = 0;
     while let step = expected.step()
@@ -85,7 +84,7 @@ fn changes_that_come_while_the_first_set_up_is_out_are_worked_in() {
         let mut draws = Draws::seeded(11);
         assert_eq!(live.set_up_out(), Some(EngineName::Iteration), "{what}");
         for _ in 0..30 {
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             let row = draws.below(model.b.len());
             let value = model.a[row][row] * (1.0 + 0.1 * draws.number().abs());
             model.set_entry(&mut delta, row, row, value);

@@ -26,7 +26,7 @@ impl History {
     fn change_rhs(&mut self, live: &mut LiveEngine, row: usize, added: f64) {
         let mut b = self.b[self.last()].clone();
         b[row] += added;
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(row, Change::Set(b[row]), None);
         live.apply(&delta).unwrap();
         self.a.push(Rc::clone(&self.a[self.last()]));
@@ -35,7 +35,7 @@ impl History {
 
     fn change_entries(&mut self, live: &mut LiveEngine, places: &[(usize, usize, f64)]) {
         let mut a = Dense::clone(&self.a[self.last()]);
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         for &(row, col, value) in places {
             a[row][col] = value;
             delta.edit_entry(row, col, Change::Set(value), None);
@@ -97,8 +97,7 @@ fn in_flight(
 ) -> (LiveEngine, History) {
     let history = History::of(&system);
     let preconditioner = Some(preconditioner);
-    let options =
-        SolveOptions { method, preconditioner, tolerance: TOLERANCE, ..SolveOptions::default() };
+    let options = Options { method, preconditioner, tolerance: TOLERANCE, ..Options::default() };
     (solved(system, options), history)
 }
 

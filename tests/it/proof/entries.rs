@@ -9,7 +9,7 @@ use weir_solver::advanced::entries::{
 };
 use weir_solver::advanced::{LinearSystem, MatrixArrays};
 use weir_solver::bounds::{ErrorBound, SearchLimits, Witness, find};
-use weir_solver::{SolveOptions, gallery};
+use weir_solver::{Options, gallery};
 
 use super::exact;
 use crate::support::solve;
@@ -185,7 +185,7 @@ fn wide() -> Prepared {
 #[test]
 fn pushes_and_walks_joined_keep_their_confidence_and_have_no_bias() {
     let prepared = wide();
-    let options = SolveOptions { tolerance: 1e-13, ..SolveOptions::default() };
+    let options = Options { tolerance: 1e-13, ..Options::default() };
     let x = solve(prepared.system.clone(), None, options).unwrap().x;
     let known = prepared.witness.v()[3] * prepared.quotient;
     let query = prepared.query(3, 0.05 * known);

@@ -4,7 +4,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use weir_solver::advanced::draws::{below, signed, uniform};
 use weir_solver::advanced::{EngineName, LinearSystem, LiveEngine};
-use weir_solver::{BoundKind, Change, CostDelta, MethodName, SolveOptions, gallery};
+use weir_solver::{BoundKind, Change, MethodName, Options, Update, gallery};
 
 use super::grid;
 use super::live::{live_by, settle};
@@ -48,7 +48,7 @@ fn count(is_symmetric: bool, systems: usize) -> (u32, u32) {
         let Some(mut live) = with_estimate(live_by(system, MethodName::Direct)) else { continue };
         for _ in 0..10 {
             // Not worked in: the error is that of one to four residuals.
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             for _ in 0..1 + below(&mut rng, 4) {
                 let (row, added) = (below(&mut rng, n), signed(&mut rng));
                 b[row] += added;
@@ -86,7 +86,7 @@ fn an_indefinite_grid_gets_an_estimate_that_is_not_idle() {
     let live = live_by(grid("case9241pegase"), MethodName::Hybrid);
     let mut live = with_estimate(live).expect("a factor");
     let before = live.copy_x();
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(100, Change::Add(1e-3), None);
     live.apply(&delta).unwrap();
     let bound = live.error_bound();
@@ -111,13 +111,12 @@ fn where_no_witness_is_found_the_bound_is_estimated_and_no_more_is_searched() {
     live.take_over(job.run());
     assert!(!live.wants_certificate());
     let mut live = with_estimate(live).expect("a factor");
-    let mut delta = CostDelta::default();
+    let mut delta = Update::default();
     delta.edit_rhs(17, Change::Add(0.5), None);
     live.apply(&delta).unwrap();
     let bound = live.error_bound();
     assert_eq!(bound.kind, BoundKind::Estimated);
-    let options =
-        SolveOptions { method: MethodName::Direct, tolerance: 1e-13, ..SolveOptions::default() };
+    let options = Options { method: MethodName::Direct, tolerance: 1e-13, ..Options::default() };
     let x = solve(live.live().to_system(), None, options).unwrap().x;
     let error = x.iter().zip(live.copy_x()).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
     assert!(error > 1e-3 && error <= bound.absolute, "{error:e} {bound:?}");

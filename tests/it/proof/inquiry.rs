@@ -11,7 +11,7 @@ use weir_solver::advanced::entries::{
     InquiryOptions, Patience,
 };
 use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, Outcome, Step};
-use weir_solver::{MethodName, SolveOptions, gallery};
+use weir_solver::{MethodName, Options, gallery};
 
 use super::{exact, grid};
 use crate::support::{Dense, dense_solution, solve, system_of};
@@ -42,7 +42,7 @@ fn oracle(system: &LinearSystem) -> Vec<f64> {
 
 fn solve_directly(system: &LinearSystem) -> Vec<f64> {
     let method = MethodName::Direct;
-    let options = SolveOptions { method, tolerance: 1e-12, ..SolveOptions::default() };
+    let options = Options { method, tolerance: 1e-12, ..Options::default() };
     solve(system.clone(), None, options).unwrap().x
 }
 
@@ -71,7 +71,7 @@ fn touched_by_a_solve(system: &LinearSystem, bound: f64) -> u64 {
     for digits in 8..=14 {
         let analysis = Analysis::of(system);
         touched = Analysis::PASSES * system.nonzeros() as u64;
-        let options = SolveOptions { tolerance: 0.1_f64.powi(digits), ..SolveOptions::default() };
+        let options = Options { tolerance: 0.1_f64.powi(digits), ..Options::default() };
         let mut engine = Engine::new(system.clone(), analysis, None, options).unwrap();
         let outcome = loop {
             touched += engine.next_step_work().nonzeros;

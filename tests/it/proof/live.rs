@@ -11,7 +11,7 @@ use weir_solver::advanced::entries::{
 };
 use weir_solver::advanced::{Engine, EngineName, LinearSystem, LiveEngine, Step};
 use weir_solver::live::PUSH_ENTRIES_MAX;
-use weir_solver::{Change, CostDelta, MethodName, SolveOptions, gallery};
+use weir_solver::{Change, MethodName, Options, Update, gallery};
 
 use super::{exact, grid};
 use crate::support::{solve, system_of};
@@ -23,7 +23,7 @@ fn options(accuracy: Accuracy) -> InquiryOptions {
 /// A live engine of a system that has been solved to a part of its digits.
 fn live(system: LinearSystem, tolerance: f64) -> LiveEngine {
     let analysis = Analysis::of(&system);
-    let options = SolveOptions { tolerance, ..SolveOptions::default() };
+    let options = Options { tolerance, ..Options::default() };
     let mut engine = Engine::new(system, analysis, None, options).unwrap();
     while !matches!(engine.step(), Step::Finished(_)) {}
     LiveEngine::of(engine).unwrap()
@@ -32,7 +32,7 @@ fn live(system: LinearSystem, tolerance: f64) -> LiveEngine {
 /// The same by a method, to 1e-10.
 pub fn live_by(system: LinearSystem, method: MethodName) -> LiveEngine {
     let analysis = Analysis::of(&system);
-    let options = SolveOptions { method, tolerance: 1e-10, ..SolveOptions::default() };
+    let options = Options { method, tolerance: 1e-10, ..Options::default() };
     let mut engine = Engine::new(system, analysis, None, options).unwrap();
     while !matches!(engine.step(), Step::Finished(_)) {}
     LiveEngine::of(engine).unwrap()
@@ -78,8 +78,8 @@ fn drawn(rng: &mut ChaCha8Rng) -> LinearSystem {
     system_of(&dense, (0..n).map(|_| signed(rng)).collect())
 }
 
-fn change(rng: &mut ChaCha8Rng, n: usize) -> CostDelta {
-    let mut delta = CostDelta::default();
+fn change(rng: &mut ChaCha8Rng, n: usize) -> Update {
+    let mut delta = Update::default();
     for _ in 0..1 + below(rng, 3) {
         match below(rng, 3) {
             0 => delta.edit_rhs(below(rng, n), Change::Add(signed(rng)), None),
@@ -171,7 +171,7 @@ fn settle_to(live: &mut LiveEngine, part: f64) {
     // As a guess of a fresh solve, which ends at once.
     let system = live.live().to_system();
     let analysis = Analysis::of(&system);
-    let options = SolveOptions { tolerance: 1e-8, ..SolveOptions::default() };
+    let options = Options { tolerance: 1e-8, ..Options::default() };
     let mut engine = Engine::new(system, analysis, Some(x), options).unwrap();
     while !matches!(engine.step(), Step::Finished(_)) {}
     *live = LiveEngine::of(engine).unwrap();
@@ -186,7 +186,7 @@ fn an_entry_of_a_grid_with_a_factor_is_exact_up_to_rounding() {
         let system = grid(name);
         let n = system.order();
         let mut live = live(system, 1e-4);
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(3, Change::Add(2.0), None);
         live.apply(&delta).unwrap();
         settle(&mut live);
@@ -198,7 +198,7 @@ fn an_entry_of_a_grid_with_a_factor_is_exact_up_to_rounding() {
         // Looks for a witness.
         live.work(EngineName::Relaxation, 1);
         // A pair of entries and a cost, not worked in: the factor takes them on its way.
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         let (col, a) = live.live().matrix().row(7).find(|(col, _)| *col != 7).unwrap();
         delta.edit_entry(7, col as usize, Change::Set(0.99 * a), None);
         delta.edit_entry(col as usize, 7, Change::Set(0.99 * a), None);
@@ -219,8 +219,7 @@ fn an_entry_of_a_grid_with_a_factor_is_exact_up_to_rounding() {
 /// Solved directly and to the last digit.
 fn refined(live: &LiveEngine) -> Vec<f64> {
     let system = live.live().to_system();
-    let options =
-        SolveOptions { method: MethodName::Direct, tolerance: 1e-12, ..SolveOptions::default() };
+    let options = Options { method: MethodName::Direct, tolerance: 1e-12, ..Options::default() };
     solve(system, None, options).unwrap().x
 }
 

@@ -4,14 +4,13 @@
 //! `x` is worked out where it is asked for, from the root down to the entry, and kept until something
 //! changes. Rows are those of `A` outside and positions of the elimination inside.
 
-use std::sync::atomic::AtomicBool;
-
 use super::factor::Factor;
 use super::groups::{self, Backward};
 use super::plan::PathPlan;
 use super::refusal::{ChangeRefusal, PathRefusal};
 use super::structure::Structure;
 use crate::sparse::system::Rows;
+use crate::types::cancel::CancelToken;
 
 /// Keeps `A x = b` solvable entry by entry while `A` and `b` change.
 ///
@@ -53,7 +52,7 @@ impl PathEngine {
     /// [`OutsideFill`](PathRefusal::OutsideFill) and [`OtherOrder`](PathRefusal::OtherOrder) where the
     /// plan is that of another matrix.
     pub fn factor(plan: PathPlan, rows: Rows, rhs: &[f64]) -> Result<Self, PathRefusal> {
-        Self::factor_unless(plan, rows, rhs, &AtomicBool::new(false))
+        Self::factor_unless(plan, rows, rhs, &CancelToken::new())
     }
 
     /// As [`factor`](Self::factor), and looks at `unwanted` before every run of columns.
@@ -64,7 +63,7 @@ impl PathEngine {
         plan: PathPlan,
         rows: Rows,
         rhs: &[f64],
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
     ) -> Result<Self, PathRefusal> {
         let forecast = plan.forecast();
         let structure = plan.structure;
@@ -97,7 +96,7 @@ impl PathEngine {
     /// # Errors
     /// As [`factor`](Self::factor); the engine then keeps the factor, `b` and `x` that it had.
     pub fn refactorise(&mut self, rows: Rows, rhs: &[f64]) -> Result<(), PathRefusal> {
-        self.refactorise_unless(rows, rhs, &AtomicBool::new(false))
+        self.refactorise_unless(rows, rhs, &CancelToken::new())
     }
 
     /// As [`refactorise`](Self::refactorise), and looks at `unwanted` before every run of columns.
@@ -108,7 +107,7 @@ impl PathEngine {
         &mut self,
         rows: Rows,
         rhs: &[f64],
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
     ) -> Result<(), PathRefusal> {
         self.check_order(rhs.len())?;
         let fresh = Factor::compute(&self.structure, rows, unwanted)?;

@@ -7,13 +7,12 @@
 //! Source: Ng and Peyton, *Block sparse Cholesky algorithms on advanced uniprocessor computers*, SIAM J.
 //! Sci. Comput. 14 (1993), carried over to two factors.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use super::refusal::PathRefusal;
 use super::structure::{Column, Structure};
 use super::tree::NONE;
 use crate::sparse::huge_pages;
 use crate::sparse::system::Rows;
+use crate::types::cancel::CancelToken;
 
 /// A pivot that is a smaller part of the terms that it was summed from is only their rounding.
 const PIVOT_MIN: f64 = 1e-14;
@@ -59,7 +58,7 @@ impl Factor {
     pub fn compute(
         structure: &Structure,
         rows: Rows,
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
     ) -> Result<Self, PathRefusal> {
         let n = structure.count();
         if rows.count() != n {
@@ -84,7 +83,7 @@ impl Factor {
         };
         let mut first = 0;
         while first < n {
-            if unwanted.load(Ordering::Relaxed) {
+            if unwanted.is_cancelled() {
                 return Err(PathRefusal::Unwanted);
             }
             let last = structure.columns[first].last as usize;

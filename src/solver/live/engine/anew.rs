@@ -16,7 +16,7 @@ use crate::live::report::Settlement;
 use crate::sparse::kernel;
 use crate::sparse::system::LinearSystem;
 use crate::types::accuracy::{Accuracy, BoundKind, StatedBound};
-use crate::types::options::SolveOptions;
+use crate::types::options::Options;
 use crate::types::outcome::{Outcome, Preparation, Refusal, Step, StopReason, Work};
 use crate::types::undetermined::Undetermined;
 
@@ -204,7 +204,7 @@ impl LiveEngine {
         let system = LinearSystem::new(self.live.matrix().to_matrix(), rhs)
             .expect("values are checked before they are stored");
         let analysis = Analysis::of(&system);
-        Engine::new(system, analysis, None, SolveOptions { tolerance, ..self.options().clone() })
+        Engine::new(system, analysis, None, Options { tolerance, ..self.options().clone() })
     }
 
     /// Adds a correction to `x`. Without a solve from scratch to vouch for the version, the result has to meet the

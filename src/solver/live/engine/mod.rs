@@ -13,9 +13,6 @@ mod set_up;
 mod update_tolerance;
 mod watchdog;
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use crate::analysis::Analysis;
 use crate::bounds::SearchLimits;
 use crate::cold::{Engine, SUSPECT_JUDGED_MAX, Selection};
@@ -25,7 +22,9 @@ use crate::live::engine::offering::Look;
 use crate::live::engine::rows::RowWatch;
 use crate::live::proof::Proof;
 use crate::live::relax;
-use crate::live::report::{EngineName, LiveEnd, LiveRefusal, LiveStop, LiveWork, Settlement};
+use crate::live::report::{
+    EngineName, LiveEnd, LiveRefusal, LiveStop, LiveWork, SetUpKind, Settlement,
+};
 use crate::live::system::matrix::ENTRIES_MAX;
 use crate::live::system::{Applied, LiveFault, LiveSystem};
 use crate::live::tolerance::Tolerance;
@@ -34,11 +33,10 @@ use crate::live::warm::iteration_run::RunEnd;
 use crate::live::warm::standing::Standing;
 use crate::live::warm::{Aim, Iteration};
 use crate::types::accuracy::{BoundKind, StatedBound};
-use crate::types::options::{MethodName, SolveOptions};
+use crate::types::cancel::CancelToken;
+use crate::types::options::{MethodName, Options};
 use crate::types::outcome::Work;
-use crate::types::update::{CostDelta, DeltaFault, EditFault};
-
-use crate::live::report::SetUpKind;
+use crate::types::update::{DeltaFault, EditFault, Update};
 pub use anew::SolvedAnew;
 pub use inquiry::{LiveInquiry, PUSH_ENTRIES_MAX};
 
@@ -104,7 +102,7 @@ pub struct LiveEngine {
     relies_on_dominance: bool,
     pending: Option<Pending>,
     anew: Anew,
-    unwanted: Arc<AtomicBool>,
+    unwanted: CancelToken,
 }
 
 impl LiveEngine {
@@ -133,7 +131,7 @@ impl LiveEngine {
         let anew = Anew::after(&mut engine);
         let estimate = NormEstimate::of(engine.stretch());
         let handover = engine.hand_over();
-        let (unwanted, is_set_up_out) = (Arc::clone(&handover.unwanted), handover.is_set_up_out);
+        let (unwanted, is_set_up_out) = (handover.unwanted.clone(), handover.is_set_up_out);
         let (iteration, rest) = Iteration::of(handover);
         let (system, options) = (rest.system, iteration.options());
         let tolerance = Tolerance::new(options.tolerance, system.rhs());
@@ -193,7 +191,7 @@ impl LiveEngine {
     ///
     /// # Errors
     /// What is wrong with the edits; nothing has changed then.
-    pub fn apply(&mut self, delta: &CostDelta) -> Result<Applied, Vec<DeltaFault>> {
+    pub fn apply(&mut self, delta: &Update) -> Result<Applied, Vec<DeltaFault>> {
         let solved = self.settlement();
         let applied = self.live.apply(delta)?;
         if let Some(Pending { since, .. }) = &mut self.pending {
@@ -604,7 +602,7 @@ impl LiveEngine {
         self.live.matrix().nonzeros()
     }
 
-    pub fn options(&self) -> &SolveOptions {
+    pub fn options(&self) -> &Options {
         self.iteration.options()
     }
 
@@ -625,8 +623,8 @@ impl LiveEngine {
     }
 
     /// Leaves a factorisation off as soon as `unwanted` is set.
-    pub fn heed(&mut self, unwanted: Arc<AtomicBool>) {
-        self.iteration.heed(Arc::clone(&unwanted));
+    pub fn heed(&mut self, unwanted: CancelToken) {
+        self.iteration.heed(unwanted.clone());
         self.unwanted = unwanted;
     }
 
@@ -660,7 +658,7 @@ fn gap(analysis: &Analysis) -> f64 {
 }
 
 /// The entries that a matrix may come to hold under changes.
-fn entries_max(nonzeros: usize, order: usize, options: &SolveOptions) -> usize {
+fn entries_max(nonzeros: usize, order: usize, options: &Options) -> usize {
     let by_memory = usize::try_from(options.memory_bytes_max / ENTRY_BYTES).unwrap_or(ENTRIES_MAX);
     let by_growth = (GROWTH_MAX * nonzeros).saturating_add(GROWTH_ROW_MAX * order);
     by_growth.min(by_memory).max(nonzeros).min(ENTRIES_MAX)

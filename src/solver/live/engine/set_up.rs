@@ -2,9 +2,6 @@
 //! for. Owned and `Send`, so it runs wherever there is time while the engine goes on; the engine takes over
 //! what came of it ([`LiveEngine::take_over`](super::LiveEngine::take_over)).
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use crate::cold::Engine;
 use crate::direct::updatable::PathRefusal;
 use crate::live::proof::witness::{Searched, WitnessTask};
@@ -14,6 +11,7 @@ use crate::live::update::{PathParts, PathTask};
 use crate::live::warm::{AnalysisParts, AnalysisTask};
 use crate::method::apart::{MethodParts, MethodTask};
 use crate::method::snapshot::Snapshot;
+use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, Step, Work};
 
 /// The one set-up of a live system that is being made apart, and what has changed since its snapshot.
@@ -30,7 +28,7 @@ pub(super) struct Pending {
 pub struct SetUpJob {
     pub(super) engine: EngineName,
     pub(super) task: Task,
-    pub(super) unwanted: Arc<AtomicBool>,
+    pub(super) unwanted: CancelToken,
 }
 
 #[derive(Debug)]

@@ -222,7 +222,7 @@ mod tests {
 
     use super::*;
     use crate::gallery;
-    use crate::types::update::{Change, CostDelta};
+    use crate::types::update::{Change, Update};
 
     #[test]
     fn the_greatest_quotient_is_found_wherever_it_is_and_so_is_what_is_no_number() {
@@ -267,7 +267,7 @@ mod tests {
             // A row that has next to nothing left of its witness is moved the most by what its rounding does.
             let (row, left) = (7, 1e-6 * held.witness().w()[7]);
             let by = (held.witness().w()[row] - left) / held.witness().v()[0];
-            let mut delta = CostDelta::default();
+            let mut delta = Update::default();
             delta.edit_entry(row, 0, Change::Set(live.matrix().value(row, 0).abs() + by), None);
             let applied = live.apply(&delta).unwrap();
             held.entry_changed(&applied.entries[0]);

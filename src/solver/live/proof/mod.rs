@@ -4,9 +4,6 @@
 mod held;
 pub(crate) mod witness;
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use crate::analysis::{Analysis, DominanceKind};
 use crate::bounds::{SearchLimits, Witness, WitnessFault};
 use crate::live::proof::witness::{
@@ -17,6 +14,7 @@ use crate::live::system::since::Since;
 use crate::live::system::{EntryChange, LiveSystem};
 use crate::sparse::system::Rows;
 use crate::types::accuracy::{BoundKind, StatedBound};
+use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, Work};
 
 use held::{Held, UP};
@@ -114,7 +112,7 @@ impl Proof {
 
     /// Searches a witness on the spot: mends the one that has sunk; where that fails, the next call looks
     /// for another.
-    pub fn search(&mut self, live: &mut LiveSystem, unwanted: &Arc<AtomicBool>) -> Preparation {
+    pub fn search(&mut self, live: &mut LiveSystem, unwanted: &CancelToken) -> Preparation {
         live.merge();
         let rows = live.matrix().stored_rows();
         if self.can_be_mended()
@@ -260,7 +258,7 @@ impl Proof {
 mod tests {
     use super::*;
     use crate::gallery;
-    use crate::types::update::{Change, CostDelta};
+    use crate::types::update::{Change, Update};
 
     #[test]
     fn a_row_that_sinks_is_mended_and_the_licence_comes_back() {
@@ -273,7 +271,7 @@ mod tests {
         let row = (0..2_000).find(|&row| live.matrix().row(row).count() > 3).unwrap();
         let beside: f64 = live.matrix().row(row).map(|(_, value)| value.abs()).sum::<f64>()
             - live.matrix().value(row, row).abs();
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_entry(row, row, Change::Set(0.9 * beside), None);
         let applied = live.apply(&delta).unwrap();
         proof.entry_changed(&applied.entries[0]);

@@ -2,14 +2,12 @@
 //! else looks for another. Pure functions of a matrix, run on the live one or, in the background, on a
 //! snapshot; what has changed since is worked into the find when it is taken over.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use crate::bounds::{SearchLimits, Witness, WitnessFault, search_unless};
 use crate::live::system::since::Since;
 use crate::live::system::{EntryChange, LiveSystem};
 use crate::sparse::assembly;
 use crate::sparse::system::Rows;
+use crate::types::cancel::CancelToken;
 use crate::types::outcome::Work;
 
 /// Passes over `A` that mending a witness may take before another is searched for.
@@ -39,7 +37,7 @@ pub(crate) struct Searched {
 
 impl WitnessTask {
     /// Looks for a witness of `rows`, which are all of `A`.
-    pub fn run(self, rows: Rows, unwanted: &Arc<AtomicBool>) -> Searched {
+    pub fn run(self, rows: Rows, unwanted: &CancelToken) -> Searched {
         let mut touched_entries = 0;
         if let Some(sunk) = self.sunk {
             let (mended, work) = mend(&sunk, rows);

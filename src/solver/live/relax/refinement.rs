@@ -182,7 +182,7 @@ mod tests {
     use crate::gallery;
     use crate::live::relax::relaxation_proof::{Ground, RelaxationProof};
     use crate::live::report::RelaxationEnd;
-    use crate::types::update::{Change, CostDelta};
+    use crate::types::update::{Change, Update};
 
     const ORDER: usize = 1_000;
     const GOAL: NormGoal = NormGoal { enough: 1e-8, aim: 3e-9 };
@@ -192,8 +192,8 @@ mod tests {
         LiveSystem::new(system, &[0.0; ORDER], 1e-10, 1 << 20).unwrap()
     }
 
-    fn change(live: &mut LiveSystem, edit: impl FnOnce(&mut CostDelta)) {
-        let mut delta = CostDelta::default();
+    fn change(live: &mut LiveSystem, edit: impl FnOnce(&mut Update)) {
+        let mut delta = Update::default();
         edit(&mut delta);
         live.apply(&delta).unwrap();
     }

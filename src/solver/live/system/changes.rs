@@ -3,7 +3,7 @@
 use super::{Applied, COUNTED_MAX, EntryChange, INVERSE_SLACK, LiveSystem, RhsChange};
 use crate::live::system::matrix::Slot;
 use crate::types::update::{
-    CostDelta, DeltaFault, DeltaMember, EditFault, EntryPlace, Planned, RhsPlace, note, plan,
+    DeltaFault, DeltaMember, EditFault, EntryPlace, Planned, RhsPlace, Update, note, plan,
 };
 
 /// What changes have put through a residual may be so many times what stays of the row; beyond that it is
@@ -19,7 +19,7 @@ impl LiveSystem {
     /// # Errors
     /// What is wrong with the edits, at most [`FAULTS_MAX`](crate::live::FAULTS_MAX) of them; nothing has
     /// changed then.
-    pub fn apply(&mut self, delta: &CostDelta) -> Result<Applied, Vec<DeltaFault>> {
+    pub fn apply(&mut self, delta: &Update) -> Result<Applied, Vec<DeltaFault>> {
         let mut faults = vec![];
         let rhs = self.plan_rhs(delta, &mut faults);
         let entries = self.plan_entries(delta, &mut faults);
@@ -36,11 +36,7 @@ impl LiveSystem {
         Ok(applied)
     }
 
-    fn plan_rhs(
-        &self,
-        delta: &CostDelta,
-        faults: &mut Vec<DeltaFault>,
-    ) -> Vec<Planned<RhsPlace, ()>> {
+    fn plan_rhs(&self, delta: &Update, faults: &mut Vec<DeltaFault>) -> Vec<Planned<RhsPlace, ()>> {
         let order = self.order();
         let check = |place: RhsPlace| check_row(place.row, order);
         plan(DeltaMember::Rhs, delta.rhs(), check, |place| ((), self.rhs[place.row]), faults)
@@ -48,7 +44,7 @@ impl LiveSystem {
 
     fn plan_entries(
         &self,
-        delta: &CostDelta,
+        delta: &Update,
         faults: &mut Vec<DeltaFault>,
     ) -> Vec<Planned<EntryPlace, Slot>> {
         let order = self.order();

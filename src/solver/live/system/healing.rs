@@ -74,7 +74,7 @@ impl LiveSystem {
 mod tests {
     use super::*;
     use crate::gallery;
-    use crate::types::update::{Change, CostDelta};
+    use crate::types::update::{Change, Update};
 
     const ORDER: usize = 300;
 
@@ -103,7 +103,7 @@ mod tests {
         let mut live = live();
         strike(&mut live, FaultPlace::Cost, 8);
         strike(&mut live, FaultPlace::Matrix, 9);
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         // It waits in the overlay.
         let col = (0..ORDER).find(|col| live.matrix().value(12, *col) == 0.0).unwrap();
         delta.edit_entry(12, col, Change::Set(0.125), None);

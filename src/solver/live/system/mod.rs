@@ -25,7 +25,7 @@ use crate::method::snapshot::Snapshot;
 use crate::sparse::huge_pages;
 use crate::sparse::kernel::{self, upper_half};
 use crate::sparse::system::LinearSystem;
-use crate::types::update::{CostDelta, DeltaFault};
+use crate::types::update::{DeltaFault, Update};
 
 pub use measuring::Measurement;
 use measuring::Seen;
@@ -307,7 +307,7 @@ impl LiveSystem {
     /// One of them, at this place, does not fit the system that those before it made.
     pub fn replayed<'a>(
         system: LinearSystem,
-        deltas: impl IntoIterator<Item = &'a CostDelta>,
+        deltas: impl IntoIterator<Item = &'a Update>,
     ) -> Result<LinearSystem, ReplayFault> {
         let zeros = vec![0.0; system.order()];
         let mut live = Self::new(system, &zeros, 1.0, ENTRIES_MAX)?;

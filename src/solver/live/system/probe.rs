@@ -35,7 +35,7 @@ mod tests {
     use super::*;
     use crate::gallery;
     use crate::live::relax::relaxation_proof::{Ground, RelaxationProof};
-    use crate::types::update::{Change, CostDelta};
+    use crate::types::update::{Change, Update};
 
     const ORDER: usize = 2_000;
 
@@ -63,7 +63,7 @@ mod tests {
         for round in 0..40 {
             for _ in 0..100 {
                 let (row, col) = (draws.random_range(0..ORDER), draws.random_range(0..ORDER));
-                let mut delta = CostDelta::default();
+                let mut delta = Update::default();
                 let size = 10f64.powi(draws.random_range(-9..9));
                 delta.edit_rhs(row, Change::Set(size * (draws.random::<f64>() - 0.5)), None);
                 // Small beside the diagonal, so that it stays dominant.
@@ -114,7 +114,7 @@ mod tests {
     fn a_change_that_was_accepted_and_not_stored_is_seen() {
         let mut live = live();
         let (old, row) = (live.rhs()[8], 8);
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_rhs(row, Change::Set(old + 1.0), None);
         live.apply(&delta).unwrap();
         live.rhs[row] = old;

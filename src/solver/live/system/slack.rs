@@ -74,7 +74,7 @@ impl LiveSystem {
 mod tests {
     use super::*;
     use crate::gallery;
-    use crate::types::update::{Change, CostDelta};
+    use crate::types::update::{Change, Update};
 
     /// Of rows at once and of one row alone, over stored and new entries, and where `x` is 0.
     #[test]
@@ -84,7 +84,7 @@ mod tests {
         let x: Vec<f64> = (0..n).map(|row| ((row % 7) as f64 - 3.0) / 4.0).collect();
         let threshold = 1e-8;
         let mut live = LiveSystem::new(system, &x, threshold, 50_000).unwrap();
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         delta.edit_entry(17, 4_000, Change::Set(0.25), None);
         delta.edit_entry(4_999, 1, Change::Set(-0.5), None);
         live.apply(&delta).unwrap();

@@ -281,7 +281,7 @@ mod tests {
     use crate::live::system::LiveSystem;
     use crate::sparse::kernel;
     use crate::sparse::system::LinearSystem;
-    use crate::types::update::{Change, CostDelta};
+    use crate::types::update::{Change, Update};
 
     fn live(system: LinearSystem) -> LiveSystem {
         let zeros = vec![0.0; system.order()];
@@ -345,7 +345,7 @@ mod tests {
                 let row = row % order;
                 let held: Vec<(u32, f64)> = live.matrix().row(row).collect();
                 let (col, value) = held[at % held.len()];
-                let mut delta = CostDelta::default();
+                let mut delta = Update::default();
                 // Dominant before, dominant after.
                 let by = if col as usize == row { 1.5 } else { -0.5 };
                 delta.edit_entry(row, col as usize, Change::Set(by * value), None);
@@ -381,7 +381,7 @@ mod tests {
     fn a_row_that_has_grown_out_of_its_place_is_refused_and_so_is_one_without_a_diagonal() {
         let mut live = live(gallery::diagonally_dominant(100, 500, 3).unwrap());
         let mut rows = SlicedRows::of(live.matrix()).unwrap();
-        let mut delta = CostDelta::default();
+        let mut delta = Update::default();
         (0..99).for_each(|col| delta.edit_entry(7, col, Change::Set(1e-9), None));
         delta.edit_entry(8, 8, Change::Set(0.0), None);
         live.apply(&delta).unwrap();

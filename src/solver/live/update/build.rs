@@ -1,13 +1,12 @@
 //! The set-ups of a path: its plan, its factor, and the factor made anew. Pure functions of a matrix, run
 //! on the live one or, in the background, on a snapshot of it.
 
-use std::sync::atomic::AtomicBool;
-
 use super::{FLOPS_MAX, touching};
 use crate::direct::separator;
 use crate::direct::updatable::{PathEngine, PathForecast, PathLimits, PathPlan, PathRefusal};
 use crate::method::neighbourhood::Extent;
 use crate::sparse::system::Rows;
+use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, Work};
 
 /// Operations that take as long as touching one entry.
@@ -46,7 +45,7 @@ impl PathTask {
         self,
         rows: Rows,
         rhs: &[f64],
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
     ) -> Result<(PathParts, Preparation), PathRefusal> {
         match self {
             Self::Plan(limits) => plan(rows, limits),

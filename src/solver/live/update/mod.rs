@@ -6,13 +6,12 @@ mod build;
 mod dual;
 mod ready;
 
-use std::sync::atomic::AtomicBool;
-
 use crate::direct;
 use crate::direct::updatable::{ChangeRefusal, PathLimits, PathPlan, PathRefusal};
 use crate::live::report::{LiveEnd, LiveStop, LiveWork};
 use crate::live::system::since::Since;
 use crate::live::system::{EntryChange, LiveSystem, RhsChange};
+use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, Work};
 
 pub(crate) use build::{PathParts, PathTask};
@@ -170,7 +169,7 @@ impl Path {
         live: &mut LiveSystem,
         goal: PathGoal,
         entries_max: u64,
-        unwanted: &AtomicBool,
+        unwanted: &CancelToken,
     ) -> (LiveWork, Option<f64>) {
         if let Some(task) = self.take_task() {
             live.merge();

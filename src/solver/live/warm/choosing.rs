@@ -15,7 +15,7 @@ use crate::live::warm::wear::Wear;
 use crate::method::hybrid::{self, Candidate};
 use crate::method::snapshot::Snapshot;
 use crate::sparse::system::Rows;
-use crate::types::options::SolveOptions;
+use crate::types::options::Options;
 use crate::types::outcome::{Preparation, Refusal, Work};
 
 /// Bytes that it takes beside the matrix, for each row and entry.
@@ -26,7 +26,7 @@ const ANALYSIS_ENTRY_BYTES: u64 = 4;
 #[derive(Debug)]
 pub(crate) struct AnalysisTask {
     snapshot: Snapshot,
-    options: Box<SolveOptions>,
+    options: Box<Options>,
 }
 
 /// What a look at a matrix has found.
@@ -62,7 +62,7 @@ impl AnalysisTask {
 }
 
 impl AnalysisParts {
-    fn of(rows: Rows, options: &SolveOptions) -> Self {
+    fn of(rows: Rows, options: &Options) -> Self {
         let analysis = Analysis::of_rows(rows);
         Self {
             standing: Standing::of(&analysis),

@@ -10,9 +10,6 @@ pub(crate) mod standing;
 pub(crate) mod start_snapshot;
 pub(crate) mod wear;
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use crate::analysis::Analysis;
 use crate::cold::{Handover, Selection};
 use crate::live::report::{LiveEnd, LiveStop, LiveWork, SetUpKind};
@@ -25,7 +22,8 @@ use crate::method::choice::Choice;
 use crate::method::snapshot::Snapshot;
 use crate::preconditioner::Diagonals;
 use crate::sparse::iterate::{Advance, Problem};
-use crate::types::options::{MethodName, SolveOptions};
+use crate::types::cancel::CancelToken;
+use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{StopReason, Work};
 
 pub(crate) use choosing::{AnalysisParts, AnalysisTask};
@@ -68,7 +66,7 @@ pub(crate) struct Iteration {
     iterations_since: u64,
     /// Nothing is left to try before the next change.
     stop: Option<LiveStop>,
-    unwanted: Arc<AtomicBool>,
+    unwanted: CancelToken,
 }
 
 /// The parts of a solve that are not the method's.
@@ -110,7 +108,7 @@ impl Iteration {
         (iteration, Rest { system, analysis, x })
     }
 
-    pub fn options(&self) -> &SolveOptions {
+    pub fn options(&self) -> &Options {
         &self.choice.options
     }
 
@@ -162,7 +160,7 @@ impl Iteration {
         self.choice.limit_memory(bytes_max);
     }
 
-    pub fn heed(&mut self, unwanted: Arc<AtomicBool>) {
+    pub fn heed(&mut self, unwanted: CancelToken) {
         self.unwanted = unwanted;
     }
 
@@ -523,7 +521,7 @@ fn problem<'a>(
     live: &'a LiveSystem,
     rhs: &'a [f64],
     threshold: f64,
-    (options, unwanted): (&SolveOptions, &'a Arc<AtomicBool>),
+    (options, unwanted): (&Options, &'a CancelToken),
     iteration: u64,
 ) -> Problem<'a> {
     let memory_bytes_max = options.memory_bytes_max;

@@ -5,8 +5,6 @@
 //! replaces, and residuals are measured: it is always taken. Its wear is counted from the snapshot on, so
 //! another set-up has to pay for itself again before it is made, also in a storm that never ends.
 
-use std::sync::Arc;
-
 use super::{Aim, Iteration, problem};
 use crate::live::report::{LiveEnd, LiveStop, LiveWork};
 use crate::live::system::LiveSystem;
@@ -69,7 +67,7 @@ impl Iteration {
         aim: Aim,
     ) -> (LiveWork, Option<RunEnd>) {
         let task = self.detach(live, 0);
-        let unwanted = Arc::clone(&self.unwanted);
+        let unwanted = self.unwanted.clone();
         self.take_over(live, aim, task.run(&unwanted))
     }
 

@@ -5,7 +5,6 @@
 //! made no progress in 60 iterations; now it takes 7.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use super::aggregation::{aggregate, thresholds};
 use super::coarsest::DenseFactor;
@@ -17,6 +16,7 @@ use super::prolongation::Transfer;
 use super::refusal::AmgRefusal;
 use crate::sparse::huge_pages;
 use crate::sparse::system::Rows;
+use crate::types::cancel::CancelToken;
 use crate::types::outcome::Work;
 
 /// Entries above this size, beside a unit diagonal, are strong on level 0; half of it on the next, and so
@@ -102,9 +102,9 @@ impl Hierarchy {
         rows: Rows<'_>,
         symmetry: Symmetry,
         memory_bytes_max: u64,
-        unwanted: &Arc<AtomicBool>,
+        unwanted: &CancelToken,
     ) -> Result<Self, AmgRefusal> {
-        let mut ledger = Ledger::new(memory_bytes_max, Arc::clone(unwanted));
+        let mut ledger = Ledger::new(memory_bytes_max, unwanted.clone());
         let (mut matrix, scale) = UnitMatrix::scaled(rows, symmetry, &mut ledger)?;
         ledger.take(8 * matrix.rows() as u64)?;
         let mut v: Vec<f64> = scale.iter().map(|scale| 1.0 / scale).collect();

@@ -1,9 +1,7 @@
 //! What a set-up holds, counted before it is allocated, and whether anybody still wants it.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use super::refusal::AmgRefusal;
+use crate::types::cancel::CancelToken;
 
 /// Bytes held by a set-up and how many there may be.
 #[derive(Debug, Clone)]
@@ -11,11 +9,11 @@ pub(super) struct Ledger {
     held_bytes: u64,
     peak_bytes: u64,
     limit_bytes: u64,
-    unwanted: Arc<AtomicBool>,
+    unwanted: CancelToken,
 }
 
 impl Ledger {
-    pub fn new(limit_bytes: u64, unwanted: Arc<AtomicBool>) -> Self {
+    pub fn new(limit_bytes: u64, unwanted: CancelToken) -> Self {
         Self { held_bytes: 0, peak_bytes: 0, limit_bytes, unwanted }
     }
 
@@ -25,7 +23,7 @@ impl Ledger {
     /// [`AmgRefusal::OutOfMemoryBudget`] when they do not fit; then they are not counted.
     /// [`AmgRefusal::Unwanted`] when nobody wants the hierarchy any more.
     pub fn take(&mut self, bytes: u64) -> Result<(), AmgRefusal> {
-        if self.unwanted.load(Ordering::Relaxed) {
+        if self.unwanted.is_cancelled() {
             return Err(AmgRefusal::Unwanted);
         }
         let needed_bytes = self.held_bytes.saturating_add(bytes);
