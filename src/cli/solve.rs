@@ -20,8 +20,8 @@ use signal_hook::flag;
 use weir_formats::edge_table::EdgeTableError;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::entries::InquiryFault;
-use weir_solver::advanced::{Engine, OptionFault, Refusal};
-use weir_solver::{MethodName, Options, PreconditionerName, Sweep};
+use weir_solver::advanced::{Mode, OptionFault, SolverExt};
+use weir_solver::{ErrorKind, MethodName, Options, PreconditionerName, Solver, Sweep};
 
 use crate::cli::duration::parse_duration;
 use crate::cli::{Form, fail};
@@ -170,7 +170,7 @@ enum BadInput {
     #[error("{}", flags(.0))]
     Options(Vec<OptionFault>),
     #[error("{0}")]
-    Guess(Refusal),
+    Guess(weir_solver::Error),
     #[error("{}: {source}", path.display())]
     Network { path: PathBuf, source: EdgeTableError },
     #[error("--ground and --inject are for a table of edges (.csv), and {} is none", path.display())]
@@ -257,19 +257,19 @@ fn solve(arguments: &SolveArguments) -> Result<Report, BadInput> {
     let analysis = Analysis::of(&system);
     timing.analyse = timing.lap();
     let mut report = Report::of_input(&arguments.matrix, &rhs, &system, &analysis, &options);
-    match Engine::new(system, analysis, guess, options) {
-        Ok(mut engine) => {
+    match Solver::open(system, analysis, guess, options, Mode::Once) {
+        Ok(mut solver) => {
             timing.set_up = timing.lap();
-            let mut display = ProgressDisplay::start(&mut engine, &clock);
+            let mut display = ProgressDisplay::start(&mut solver, &clock);
             let limits =
                 Limits { time: arguments.options.time_budget, interrupted: on_interrupt() };
-            let driven = drive(&mut engine, &limits, &clock, &mut display);
+            let driven = drive(&mut solver, &limits, &clock, &mut display);
             display.finish();
             timing.set_up += driven.set_up;
             timing.iterate = driven.iterate;
-            report.note_run(&driven, &mut engine);
+            report.note_run(&driven, &mut solver);
             report.finish(timing);
-            let mut x = engine.solution().to_vec();
+            let mut x = solver.x();
             if let Some(network) = network {
                 report.note_network(network, &mut x);
             }
@@ -278,10 +278,10 @@ fn solve(arguments: &SolveArguments) -> Result<Report, BadInput> {
                 report.output = (!to_stdout).then(|| path.display().to_string());
             }
         }
-        Err(refusal @ (Refusal::GuessLength { .. } | Refusal::GuessNotFinite { .. })) => {
-            return Err(BadInput::Guess(refusal));
+        // The options themselves were checked above.
+        Err(error) if error.kind() == ErrorKind::InvalidOptions => {
+            return Err(BadInput::Guess(error));
         }
-        Err(Refusal::Option(fault)) => return Err(BadInput::Options(vec![fault])),
         Err(refusal) => {
             report.note_refusal(&refusal);
             report.finish(timing);

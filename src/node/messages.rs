@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use actix::{Message, Recipient};
 use tokio::sync::oneshot;
-use weir_solver::advanced::Engine;
+use weir_solver::Solver;
 
 use crate::ids::{SessionId, WorkerId};
 use crate::policy::access::Tenant;
@@ -27,7 +27,7 @@ use crate::stream::frame_channel::FrameSender;
 pub struct OpenSession {
     /// Whose session it is.
     pub tenant: Tenant,
-    pub engine: Box<Engine>,
+    pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
     /// Who listens from the first frame. A session opened without a listener runs to its end; one

@@ -27,6 +27,7 @@ use std::time::Duration;
 use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context};
 use futures_util::future::{LocalBoxFuture, OptionFuture, join};
 use tokio::sync::Semaphore;
+use weir_solver::advanced::SolverExt;
 
 use crate::ids::{NodeId, SessionId, SystemVersion, WorkerId};
 pub use crate::node::agents::AgentError;
@@ -45,7 +46,7 @@ pub use crate::node::relay::Listing;
 use crate::node::relay::Relay;
 use crate::node::session_directory::SessionDirectory;
 pub use crate::node::session_store::Swarm;
-use weir_solver::advanced::Engine;
+use weir_solver::Solver;
 
 use crate::node::session_store::{SessionStore, StoreHealth};
 use crate::node::solver_worker::SolverWorker;
@@ -122,7 +123,7 @@ impl Place {
 
 /// A session to be opened.
 pub struct NewSession {
-    pub engine: Box<Engine>,
+    pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
     /// Over what the caller listens from the first frame, if it does.
@@ -420,26 +421,26 @@ impl Node {
 
     async fn admit(&self, new: NewSession) -> Result<Opened, NodeError> {
         self.require(Right::Solve)?;
-        let NewSession { engine, mut stream, warnings, listener } = new;
+        let NewSession { solver, mut stream, warnings, listener } = new;
         let channel = listener.map(|socket| self.channel(&socket)).transpose()?;
         let (listener, frames) = channel.unzip();
         self.place_cursors(&mut stream.feeds).await?;
-        let (engine, checkpoint) = match self.parts.store.is_some() && stream.live {
+        let (solver, checkpoint) = match self.parts.store.is_some() && stream.live {
             true => {
                 // A copy of all of it, beside whatever else this thread serves.
-                let mut engine = engine;
+                let mut solver = solver;
                 let copied = self.parts.environment.aside(move || {
-                    let checkpoint = Box::new(Checkpoint::of(&mut engine));
-                    (engine, checkpoint)
+                    let checkpoint = Box::new(Checkpoint::of(&mut solver));
+                    (solver, checkpoint)
                 });
-                let (engine, checkpoint) = copied.await.map_err(|_| NodeError::Stopped)?;
-                (engine, Some(checkpoint))
+                let (solver, checkpoint) = copied.await.map_err(|_| NodeError::Stopped)?;
+                (solver, Some(checkpoint))
             }
-            false => (engine, None),
+            false => (solver, None),
         };
         let restored = None;
         let tenant = self.caller.tenant.clone();
-        let open = OpenSession { tenant, engine, stream, warnings, listener, restored, checkpoint };
+        let open = OpenSession { tenant, solver, stream, warnings, listener, restored, checkpoint };
         let is_kept = open.checkpoint.is_some();
         let session = match self.parts.directory.send(open).await? {
             Ok(session) => session,
@@ -530,11 +531,11 @@ impl Node {
             return Err(NotFetched::Expired);
         }
         let Ready { prepared, restored, checkpoint } = ready;
-        let PreparedSession { engine, stream, warnings } = prepared;
-        let (tenant, needed_bytes) = (restored.tenant.clone(), engine.memory_bytes());
+        let PreparedSession { solver, stream, warnings } = prepared;
+        let (tenant, needed_bytes) = (restored.tenant.clone(), solver.memory_bytes());
         let open = OpenSession {
             tenant: tenant.clone(),
-            engine,
+            solver,
             stream,
             warnings,
             listener: None,
@@ -751,7 +752,7 @@ fn session_factory(
     let Around { threads, feeds, queue, directory, verifier, store, coordinators } = around;
     let opened = std::cell::Cell::new(0usize);
     move |mut seed| {
-        let order = seed.engine.system().order();
+        let order = seed.solver.order();
         seed.stream.x_partial_max = seed.stream.x_partial_max.for_order(order);
         let (tenant, epochs) = (seed.tenant.clone(), seed.epochs());
         let SessionThread { place, inline, detector } = &threads[opened.get() % threads.len()];

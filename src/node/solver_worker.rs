@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, Addr, AsyncContext, Context, Handler, Recipient};
-use weir_solver::advanced::{EngineName, Work};
+use weir_solver::advanced::{EngineName, SolverExt, Work};
 
 use crate::ids::{SessionId, WorkerId};
 use crate::node::messages::WorkerReady;
@@ -64,7 +64,7 @@ impl SolverWorker {
             Ok((solve, report)) => Event::QuantumDone {
                 session,
                 worker,
-                iteration: solve.iteration(),
+                iteration: solve.solver().iteration(),
                 updates: report.reports.len() as u64,
                 took: report.took,
                 state: solve.reached(report),
@@ -160,9 +160,9 @@ impl Handler<RunQuantum> for SolverWorker {
         let budget = QuantumBudget { fair: budget, queue, edits: waiting_edits, lane };
         let mut stopwatch = self.environment.stopwatch();
         for fault in self.environment.memory_faults(session) {
-            solve.suffer(fault);
+            solve.solver_mut().suffer(fault);
         }
-        let is_to_fail = solve.is_converged() && self.environment.fails_worker();
+        let is_to_fail = solve.solver().is_settled() && self.environment.fails_worker();
         let ran = catch_unwind(AssertUnwindSafe(|| match unwanted.is_cancelled() {
             // Without the hook that tells of a panic: this one is known.
             _ if is_to_fail => resume_unwind(Box::new("it was to fail")),

@@ -3,7 +3,6 @@
 pub mod access;
 pub mod admission;
 pub mod announcing;
-pub mod change_delay;
 pub mod convergence;
 pub mod correcting;
 pub mod cost_merge;
@@ -12,10 +11,8 @@ pub mod epochs;
 pub mod idempotence;
 pub mod invariants;
 pub mod ownership;
-pub mod planning;
 pub mod quorum;
 pub mod quota;
-pub mod remedy;
 pub mod reports;
 pub mod residuals;
 pub mod roster;

@@ -1,5 +1,5 @@
 //! Decides which kind of worker a piece of work goes to, so that one long step starves nobody and an inline run
-//! wakes nobody, and which set-ups leave their session so that it goes on meanwhile.
+//! wakes nobody.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,9 +23,6 @@ pub enum Lane {
 
 /// Steps that touch more entries than this take longer than about 5 ms on one core.
 const SHORT_STEP_NONZEROS: u64 = 2_000_000;
-
-/// What an entry takes on one core, at about.
-const NANOSECONDS_PER_ENTRY: u64 = 2;
 
 /// The lane for a step of this predicted size.
 pub fn lane(next_step: Work) -> Lane {
@@ -164,33 +161,9 @@ impl QueueLength {
     }
 }
 
-/// A set-up of a live session that is foreseen to take longer is made in the background. Changes wait for
-/// a shorter one, which is less than leaving and coming home would add to it.
-const ON_THE_SPOT_MAX: Duration = Duration::from_millis(1);
-
-/// Whether a set-up is made in the background: it is foreseen to take long, or may come to.
-pub fn is_background(foreseen: Duration, at_most: Work) -> bool {
-    foreseen > ON_THE_SPOT_MAX || lane(at_most) == Lane::Heavy
-}
-
-/// The same where nothing is known yet of the session's pace.
-pub fn is_background_at_first(foreseen: Work) -> bool {
-    is_background(Duration::from_nanos(NANOSECONDS_PER_ENTRY * foreseen.nonzeros), foreseen)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_set_up_is_made_in_the_background_when_it_is_long_or_may_become_so() {
-        let short = Duration::from_micros(300);
-        let few = Work { nonzeros: 10_000, flops: 20_000 };
-        let many = Work { nonzeros: 40_000_000, flops: 0 };
-        assert!(!is_background(short, few));
-        assert!(is_background(short, many));
-        assert!(is_background(Duration::from_millis(3), few));
-    }
 
     #[test]
     fn a_quantum_goes_on_while_it_keeps_nobody_waiting() {

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
-use weir_solver::advanced::Refusal;
+use weir_solver::Error;
+use weir_solver::advanced::{Diagnosis, Refusal};
 
 use crate::policy::access::Right;
 use crate::protocol::json::{Fault, Faults, Malformed, finite, is_default, to_vec};
@@ -172,30 +173,23 @@ impl From<Malformed> for Problem {
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
         let detail = refusal.to_string();
-        let (kind, pointer, way_out) = match &refusal {
-            Refusal::ZeroDiagonal { instead, .. }
-            | Refusal::NotSymmetric { instead, .. }
-            | Refusal::NotPositiveDefinite { instead, .. }
-            | Refusal::WrongClass { instead, .. } => (
-                ProblemKind::UnsuitableMethod,
-                "/method".to_owned(),
-                Some(format!("use method `{instead}`, which chooses for you")),
-            ),
-            Refusal::UselessPreconditioner { .. } => (
-                ProblemKind::UnsuitableMethod,
-                "/options/preconditioner".to_owned(),
-                Some(
-                    "leave `preconditioner` out: the method chooses one that it can use".to_owned(),
-                ),
-            ),
+        let way_out = Error::from(Diagnosis::Refused(refusal.clone())).hint().map(str::to_owned);
+        let (kind, pointer) = match &refusal {
+            Refusal::ZeroDiagonal { .. }
+            | Refusal::NotSymmetric { .. }
+            | Refusal::NotPositiveDefinite { .. }
+            | Refusal::WrongClass { .. } => (ProblemKind::UnsuitableMethod, "/method".to_owned()),
+            Refusal::UselessPreconditioner { .. } => {
+                (ProblemKind::UnsuitableMethod, "/options/preconditioner".to_owned())
+            }
             Refusal::GuessLength { .. } => {
-                (ProblemKind::InvalidRequest, "/initial_guess".to_owned(), None)
+                (ProblemKind::InvalidRequest, "/initial_guess".to_owned())
             }
             Refusal::GuessNotFinite { index, .. } => {
-                (ProblemKind::InvalidRequest, format!("/initial_guess/{index}"), None)
+                (ProblemKind::InvalidRequest, format!("/initial_guess/{index}"))
             }
             Refusal::Option(fault) => {
-                (ProblemKind::InvalidRequest, format!("/options/{}", fault.member), None)
+                (ProblemKind::InvalidRequest, format!("/options/{}", fault.member))
             }
         };
         let (expected, found) = match refusal {

@@ -11,8 +11,8 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{Engine, XPartialMax};
-use weir_solver::{Change, CsrMatrix, Options, Update};
+use weir_solver::advanced::XPartialMax;
+use weir_solver::{Change, CsrMatrix, Options, Solver, Update};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
@@ -174,13 +174,13 @@ enum ChangeText {
 }
 
 impl Checkpoint {
-    /// A system as an engine begins with it. O(nnz).
-    pub fn of(engine: &mut Engine) -> Self {
+    /// Copies the solver's system and `x`, without idempotency keys or reports. O(nnz).
+    pub fn of(solver: &mut Solver) -> Self {
         Self {
-            matrix: engine.system().matrix().clone(),
-            rhs: engine.system().rhs().to_vec(),
-            x: engine.solution().to_vec(),
-            version: SystemVersion::default(),
+            matrix: solver.matrix(),
+            rhs: solver.rhs().to_vec(),
+            x: solver.x(),
+            version: SystemVersion(solver.version()),
             accepted: AcceptedUpdates::default(),
             reports: Reports::default(),
         }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use weir_solver::advanced::Work;
+use weir_solver::advanced::{Timer, Work};
 
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
@@ -77,5 +77,11 @@ impl Stopwatch {
     /// Time that was charged but has not passed: the caller must let it pass before it answers.
     pub fn unpaid(&self) -> Duration {
         self.charged
+    }
+}
+
+impl Timer for Stopwatch {
+    fn lap(&mut self, work: Work) -> Duration {
+        Self::lap(self, work)
     }
 }

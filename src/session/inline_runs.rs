@@ -5,7 +5,6 @@
 //! and how many runs may wait, is decided by `policy::scheduling`.
 
 use actix::Recipient;
-use weir_solver::CancelToken;
 
 use crate::policy::scheduling::{QueueLength, inline_waiting_max};
 use crate::session::messages::RunQuantum;
@@ -51,9 +50,8 @@ pub(crate) mod tests {
 
     use actix::{Actor, Context, Handler};
     use tokio::sync::mpsc;
-    use weir_solver::advanced::analysis::Analysis;
-    use weir_solver::advanced::{Engine, XPartialMax};
-    use weir_solver::{Options, gallery};
+    use weir_solver::advanced::XPartialMax;
+    use weir_solver::{Options, Solver, gallery};
 
     use super::*;
     use crate::ids::SessionId;
@@ -62,6 +60,7 @@ pub(crate) mod tests {
     use crate::runtime::moment::Moment;
     use crate::session::messages::{QuantumDone, RunSetUp};
     use crate::session::solve::{Quantum, QuantumInput, Solve};
+    use weir_solver::CancelToken;
 
     /// Tells who it is and of which session a run is that it gets.
     struct Taker(&'static str, mpsc::UnboundedSender<(&'static str, u128)>);
@@ -92,13 +91,12 @@ pub(crate) mod tests {
 
     /// A quantum of a small solve.
     pub fn run_of(session: u128, reply_to: Recipient<QuantumDone>) -> RunQuantum {
-        let system = gallery::poisson_2d(4, 1).expect("the size is in range");
-        let analysis = Analysis::of(&system);
-        let engine = Engine::new(system, analysis, None, Options::default());
-        let engine = engine.expect("options that fit");
+        let (a, b) = gallery::poisson_2d(4, 1).expect("the size is in range").into_parts();
+        let solver = Solver::new(a, b, Options::default());
+        let solver = solver.expect("options that fit");
         let quantum = Quantum {
             session: SessionId::from_bits(session),
-            solve: Box::new(Solve::new(engine, XPartialMax::All, UpdateEvery::Auto)),
+            solve: Box::new(Solve::new(solver, XPartialMax::All, UpdateEvery::Auto)),
             input: QuantumInput::default(),
             lane: Lane::Inline,
             budget: Duration::from_micros(200),

@@ -8,8 +8,8 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
-use weir_solver::advanced::{Engine, Replica, SetUpJob};
-use weir_solver::{Accuracy, CancelToken, Update};
+use weir_solver::advanced::{Replica, SetUpJob};
+use weir_solver::{Accuracy, CancelToken, Solver, Update};
 
 use crate::ids::{FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
 use crate::policy::access::{Right, Tenant};
@@ -102,7 +102,7 @@ pub struct SessionHandle {
 pub struct SessionSeed {
     pub session: SessionId,
     pub tenant: Tenant,
-    pub engine: Box<Engine>,
+    pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
     pub listener: Option<FrameSender>,

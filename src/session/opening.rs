@@ -2,8 +2,8 @@
 //! command line.
 
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, LinearSystem, LiveEngine, LiveRefusal, Refusal};
-use weir_solver::{MethodName, Options};
+use weir_solver::advanced::{Diagnosis, LinearSystem, Mode, SolverExt};
+use weir_solver::{Error, MethodName, Options, Solver};
 
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::Asked;
@@ -13,18 +13,9 @@ use crate::protocol::warning::Warning;
 /// A session that only needs to be opened.
 #[derive(Debug)]
 pub struct PreparedSession {
-    pub engine: Box<Engine>,
+    pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
-}
-
-/// Why no session can be opened for a system.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum Refused {
-    #[error(transparent)]
-    Engine(#[from] Refusal),
-    #[error(transparent)]
-    Live(#[from] LiveRefusal),
 }
 
 impl PreparedSession {
@@ -38,12 +29,10 @@ impl PreparedSession {
         initial_guess: Option<Vec<f64>>,
         options: Options,
         stream: StreamOptions,
-    ) -> Result<Self, Refused> {
-        let mut engine = Engine::new(system, analysis, initial_guess, options)?;
-        if stream.live {
-            engine.aim_for_updates();
-        }
-        Self::with(engine, stream, vec![])
+    ) -> Result<Self, Error> {
+        let mode = if stream.live { Mode::Live } else { Mode::Once };
+        let solver = Solver::open(system, analysis, initial_guess, options, mode)?;
+        Ok(Self { solver: Box::new(solver), stream, warnings: vec![] })
     }
 
     /// The same for a live session that goes on with this `x`: its system may have changed so much that the method asked
@@ -56,30 +45,20 @@ impl PreparedSession {
         x: Vec<f64>,
         options: Options,
         stream: StreamOptions,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, Error> {
         let analysis = Analysis::of(&system);
-        let named =
-            Engine::for_live(system.clone(), analysis.clone(), Some(x.clone()), options.clone());
-        let refusal = match named {
-            Ok(engine) => return Self::with(engine, stream, vec![]),
+        let open = |system, analysis, x, options| {
+            Solver::open(system, analysis, Some(x), options, Mode::Restored).map(Box::new)
+        };
+        let refusal = match open(system.clone(), analysis.clone(), x.clone(), options.clone()) {
+            Ok(solver) => return Ok(Self { solver, stream, warnings: vec![] }),
             Err(refusal) => refusal,
         };
         let pointer = "/method".to_owned();
         let detail = format!("`hybrid` takes over, because {refusal}");
         let options = Options { method: MethodName::Hybrid, preconditioner: None, ..options };
-        let engine = Engine::for_live(system, analysis, Some(x), options)?;
-        Self::with(engine, stream, vec![Warning { pointer, detail }])
-    }
-
-    fn with(
-        engine: Engine,
-        stream: StreamOptions,
-        warnings: Vec<Warning>,
-    ) -> Result<Self, Refused> {
-        if stream.live {
-            LiveEngine::admits(&engine)?;
-        }
-        Ok(Self { engine: Box::new(engine), stream, warnings })
+        let solver = open(system, analysis, x, options)?;
+        Ok(Self { solver, stream, warnings: vec![Warning { pointer, detail }] })
     }
 }
 
@@ -90,9 +69,9 @@ impl TryFrom<Asked> for PreparedSession {
         let Asked { system, initial_guess, options, stream, warnings } = asked;
         let analysis = Analysis::of(&system);
         let prepared = Self::of(system, analysis, initial_guess, options, stream);
-        let prepared = prepared.map_err(|refused| match refused {
-            Refused::Engine(refusal) => refusal.into(),
-            Refused::Live(refusal) => Problem::new(ProblemKind::InvalidSystem, refusal.to_string())
+        let prepared = prepared.map_err(|error| match error.diagnosis() {
+            Diagnosis::Refused(refusal) => refusal.clone().into(),
+            _ => Problem::new(ProblemKind::InvalidSystem, error.to_string())
                 .with_way_out("leave `live` out: the system is then solved once"),
         })?;
         Ok(Self { warnings, ..prepared })

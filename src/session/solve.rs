@@ -1,49 +1,42 @@
-//! The travelling part of a session: its engine, and what decides which of the engine's states are
-//! announced. One owned value that moves between a session and a worker. Owns what is stepped and when a
-//! quantum ends; what is said of it is `announcing`'s.
+//! The part of a session that moves between the session and a worker: its solver, the record of accepted updates, and
+//! the state of its announcements. This file decides what is stepped and when a quantum ends.
 //!
 //! Because the value moves, numeric state needs no lock, and a quantum needs no copy of `x`.
 
 mod announcing;
-mod background;
 mod correcting;
-mod keeper;
-pub mod live;
 mod quantum;
 mod questions;
 mod report;
+mod updates;
 
 use std::time::Duration;
 
-use weir_solver::CancelToken;
 use weir_solver::advanced::{
-    ChangeTracker, Engine, LiveStop, OtherMethods, Outcome, SetUpJob, Step, Work, XPartialMax,
+    ChangeTracker, LiveStop, Mode, Outcome, SetUpJob, SolverExt, StepReport, Work, XPartialMax,
 };
+use weir_solver::{Accuracy, CancelToken, Error, Solver};
 
 use crate::ids::SystemVersion;
 use crate::policy::announcing::{SinceAnnounced, UpdateEvery};
-use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotence::AcceptedUpdates;
 use crate::policy::reports::Reports;
 use crate::policy::scheduling::{self, Lane, QuantumBudget};
-use crate::protocol::record::UpdateRecord;
-use crate::runtime::moment::Moment;
+use crate::protocol::record::Checkpoint;
 use crate::runtime::stopwatch::Stopwatch;
-use crate::session::solve::live::{Accepted, LiveSolve, Next, Worked};
 
-use background::copy_work;
-use keeper::{Keeper, Solver};
 pub use quantum::{
     CostVerdict, FinishedSetUp, Quantum, QuantumInput, Recording, SourcedDelta, WorkerFailure,
 };
 use report::Measured;
 pub use report::{LiveReport, QuantumReport, Report, StateReport};
 
-/// An engine and what its listeners were told of it.
+/// A solver, and what has been announced to its subscribers.
 pub struct Solve {
     solver: Solver,
-    /// Whether it stays when it has converged.
-    is_live: bool,
+    /// The idempotency keys of the updates in the system.
+    accepted: AcceptedUpdates,
+    reports: Reports,
     /// Whether the state that it comes to is looked at in full before it is announced.
     is_checked: bool,
     changes: ChangeTracker,
@@ -53,18 +46,14 @@ pub struct Solve {
     flops: u64,
     measured: Option<Measured>,
     stage: Stage,
-    /// What the engine of a live session does next.
-    next: Option<Next>,
     /// Whether a live session has a state that it has not announced.
     is_owed: bool,
     /// A set-up that is to be made in the background, until the session sends it out.
     job: Option<Box<SetUpJob>>,
-    /// What is left to try where the solve has failed.
-    other_methods: OtherMethods,
+    /// Why the solve ended without a solution.
+    error: Option<Error>,
     /// Does no more than answer what is asked of its state.
     is_retired: bool,
-    /// The version of the system that it began with, and the updates that were in it.
-    origin: (SystemVersion, AcceptedUpdates, Reports),
 }
 
 /// What the next step will be.
@@ -90,99 +79,115 @@ const REPORTS_MAX: usize = 128;
 impl Solve {
     /// Starts from the opening `x` that every listener knows: zero, or the guess, even where the engine
     /// replaced it.
-    pub fn new(mut engine: Engine, x_partial: XPartialMax, update_every: UpdateEvery) -> Self {
-        let replaced = engine.take_replaced_guess();
-        let known = replaced.as_deref().unwrap_or_else(|| engine.solution());
-        let changes = ChangeTracker::new(known, x_partial);
+    pub fn new(mut solver: Solver, x_partial: XPartialMax, update_every: UpdateEvery) -> Self {
+        let known = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
         Self {
-            solver: Solver(Some(Keeper::Solving(Box::new(engine)))),
-            is_live: false,
+            solver,
+            accepted: AcceptedUpdates::default(),
+            reports: Reports::default(),
             is_checked: false,
-            changes,
+            changes: ChangeTracker::new(known, x_partial),
             update_every,
             since: SinceAnnounced::default(),
             time_since: Duration::ZERO,
             flops: 0,
             measured: None,
             stage: Stage::Preparing,
-            next: None,
             is_owed: false,
             job: None,
-            other_methods: OtherMethods::None,
+            error: None,
             is_retired: false,
-            origin: Default::default(),
         }
     }
 
-    /// The system that it begins with counts as this version and has these updates in it.
+    /// Declares the initial system to be `version`, with these updates and reports already applied.
     pub fn begin_from_version(
         &mut self,
         version: SystemVersion,
         accepted: AcceptedUpdates,
         reports: Reports,
     ) {
-        self.origin = (version, accepted, reports);
+        self.solver.begin_at(version.0);
+        (self.accepted, self.reports) = (accepted, reports);
     }
 
-    /// Frees all that only further work would need: from now on questions about rows are answered and
-    /// nothing else is done.
+    /// Frees everything that only further work needs. From now on the solve only answers questions.
     pub fn retire(&mut self) {
-        match self.solver.get_mut() {
-            Keeper::Solving(engine) => engine.retire(),
-            Keeper::Live(live) => live.engine_mut().retire(),
-        }
-        self.changes = ChangeTracker::new(&[], XPartialMax::AtMost(0));
-        (self.job, self.next, self.is_owed, self.is_retired) = (None, None, false, true);
-    }
-
-    /// What is left to try where the solve has failed.
-    pub fn other_methods(&self) -> OtherMethods {
-        self.other_methods
+        self.solver.retire();
+        self.changes = ChangeTracker::new(vec![], XPartialMax::AtMost(0));
+        (self.job, self.is_owed, self.is_retired) = (None, false, true);
     }
 
     pub fn is_retired(&self) -> bool {
         self.is_retired
     }
 
-    /// The same, but it stays when it has converged and takes changes.
-    pub fn live(self) -> Self {
-        Self { is_live: true, ..self }
-    }
-
-    /// The same, but it looks at the state that it comes to in full. O(nnz), once.
+    /// Verifies every row of the final state before it is announced. O(nnz), once.
     pub fn checked(self) -> Self {
         Self { is_checked: true, ..self }
     }
 
-    /// Whether the next step sets something up or iterates.
+    pub fn solver(&self) -> &Solver {
+        &self.solver
+    }
+
+    pub fn solver_mut(&mut self) -> &mut Solver {
+        &mut self.solver
+    }
+
+    /// Returns why the solve ended without a solution.
+    pub fn error(&self) -> Option<&Error> {
+        self.error.as_ref()
+    }
+
+    /// Takes the setup that the solver has detached, to be sent to a worker.
+    pub fn take_job(&mut self) -> Option<Box<SetUpJob>> {
+        self.job.take()
+    }
+
+    pub fn system_version(&self) -> SystemVersion {
+        SystemVersion(self.solver.version())
+    }
+
+    /// Returns the latest version of the system that `x` is known to solve.
+    pub fn settled_version(&self) -> Option<SystemVersion> {
+        match self.solver.is_settled() {
+            true => Some(self.system_version()),
+            false => self.solver.settlement().map(|settlement| SystemVersion(settlement.version)),
+        }
+    }
+
+    /// Returns the measured `‖b − A x‖₂`, and the accuracy of `x` unless a cold solve is still running.
+    pub fn standing(&mut self) -> (f64, Option<Accuracy>) {
+        (self.solver.residual_norm(), self.solver.accuracy())
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let keys = if self.solver.is_live() { self.accepted.memory_bytes() } else { 0 };
+        self.solver.memory_bytes()
+            + keys
+            + self.reports.memory_bytes()
+            + self.changes.memory_bytes()
+    }
+
+    /// Copies the current system and `x`. O(nnz).
+    pub fn checkpoint(&mut self) -> Checkpoint {
+        let (accepted, reports) = (self.accepted.clone(), self.reports.clone());
+        Checkpoint { accepted, reports, ..Checkpoint::of(&mut self.solver) }
+    }
+
+    /// Returns whether the next step is a setup or an iteration.
     pub fn stage(&self) -> Stage {
-        match (self.solver.get(), self.next) {
-            (Keeper::Live(_), Some(next)) if next.is_set_up => Stage::Preparing,
-            (Keeper::Live(_), _) => Stage::Iterating,
-            // Taking the snapshot is all that is done here, or taking changes in.
-            (Keeper::Solving(_), _) if self.sends_out() || self.waits_for_set_up() => {
-                Stage::Iterating
-            }
-            (Keeper::Solving(_), _) => self.stage,
+        match self.solver.is_live() {
+            true if self.solver.next().is_some_and(|next| next.is_set_up) => Stage::Preparing,
+            false if !self.solver.is_detaching() => self.stage,
+            true | false => Stage::Iterating,
         }
     }
 
-    /// Whether there is something to do before the next change.
+    /// Returns whether there is something to do before the next update.
     pub fn wants_work(&self) -> bool {
-        match self.solver.get() {
-            Keeper::Solving(engine) => engine.outcome().is_none() && !self.waits_for_set_up(),
-            Keeper::Live(_) => self.is_owed || self.next.is_some(),
-        }
-    }
-
-    /// Whether so many edits that wait are to wait on: a run is under way that will soon have settled the
-    /// system as it is.
-    pub fn keeps_waiting(&self, edits: usize) -> bool {
-        let next_is_a_step = self.next.is_some_and(|next| !next.is_set_up);
-        match self.solver.get() {
-            Keeper::Live(live) => next_is_a_step && live.keeps_waiting(edits),
-            Keeper::Solving(_) => false,
-        }
+        self.is_owed && self.solver.is_live() || self.solver.next().is_some()
     }
 
     /// Operations since the session opened.
@@ -192,13 +197,7 @@ impl Solve {
 
     /// The queue for the next quantum.
     pub fn lane(&self) -> Lane {
-        match self.solver.get() {
-            Keeper::Solving(engine) if self.sends_out() => scheduling::lane(copy_work(engine)),
-            // Changes do not queue behind what they need not wait for.
-            Keeper::Solving(_) if self.waits_for_set_up() => Lane::Short,
-            Keeper::Solving(engine) => scheduling::lane(engine.next_step_work()),
-            Keeper::Live(_) => self.next.map_or(Lane::Short, |next| scheduling::lane(next.work)),
-        }
+        self.solver.next().map_or(Lane::Short, |next| scheduling::lane(next.work))
     }
 
     /// Works changes into the system, takes over what was set up for it, corrects what has gone astray and
@@ -229,8 +228,7 @@ impl Solve {
         let updates = updates.unwrap_or_default();
         let checkpoint = recording.checkpoint.then(|| Box::new(self.checkpoint()));
         if checkpoint.is_some() {
-            let (order, nonzeros) = self.size();
-            stopwatch.lap(Work { nonzeros: (nonzeros + order) as u64, flops: 0 });
+            stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
         }
         let ended = set_up.and_then(|it| self.take_over(it, stopwatch, &mut reports));
         let corrected = correction.and_then(|it| self.correct(it, stopwatch, &mut reports));
@@ -249,7 +247,7 @@ impl Solve {
                 self.step_on((lane, has_to_tell), budget, stopwatch, unwanted, &mut reports)
             }
         };
-        let (gap, took) = (self.take_gap(), stopwatch.elapsed());
+        let (gap, took) = (self.solver.take_gap(), stopwatch.elapsed());
         QuantumReport {
             verdicts,
             accepted,
@@ -282,7 +280,7 @@ impl Solve {
             if let Stepped::Ended(outcome) = stepped {
                 return Some(outcome);
             }
-            let keeps_waiting = |edits| self.keeps_waiting(edits);
+            let keeps_waiting = |edits| self.solver.should_defer(edits);
             let has_to_tell = has_to_tell || !reports.is_empty();
             let spent = budget.is_spent(stopwatch.elapsed(), has_to_tell, keeps_waiting)
                 || reports.len() >= REPORTS_MAX;
@@ -296,148 +294,36 @@ impl Solve {
 
     /// Whether the next step is one for the worker that is at it.
     fn may_go_on(&self, budget: &QuantumBudget) -> bool {
-        self.next.is_none_or(|next| budget.allows(next.work, next.is_set_up))
+        self.solver.next().is_none_or(|next| budget.allows(next.work, next.is_set_up))
     }
 
-    fn accept(
-        &mut self,
-        changes: Vec<SourcedDelta>,
-        aggregation: CostAggregation,
-        mut updates: Option<&mut Vec<UpdateRecord>>,
-        now: Moment,
-        stopwatch: &mut Stopwatch,
-    ) -> (Vec<CostVerdict>, Accepted) {
-        let mut accepted = Accepted::default();
-        if changes.is_empty() {
-            return (vec![], accepted);
-        }
-        let live = self.become_live();
-        let edits: usize = changes.iter().map(SourcedDelta::edits).sum();
-        let verdicts = changes
-            .into_iter()
-            .map(|change| {
-                live.accept(change, aggregation, &mut accepted, updates.as_deref_mut(), now)
-            })
-            .collect();
-        let next = live.plan_next();
-        self.next = next;
-        self.is_owed |= accepted.updates > 0;
-        stopwatch.lap(Work { nonzeros: edits as u64, flops: 2 * edits as u64 });
-        (verdicts, accepted)
-    }
-
-    /// Hands the solve over to an engine that keeps it solved. O(nnz), once.
-    fn become_live(&mut self) -> &mut LiveSolve {
-        if let Keeper::Solving(_) = self.solver.get()
-            && let Some(Keeper::Solving(engine)) = self.solver.0.take()
-        {
-            let (version, accepted, reports) = std::mem::take(&mut self.origin);
-            let live = LiveSolve::of(*engine).expect("a live session is admitted as such");
-            let mut live = live.from_version(version, accepted, reports);
-            self.next = live.plan_next();
-            self.solver.0 = Some(Keeper::Live(Box::new(live)));
-        }
-        match self.solver.get_mut() {
-            Keeper::Live(live) => live,
-            Keeper::Solving(_) => unreachable!("it was handed over"),
-        }
+    fn become_live(&mut self) {
+        self.solver.go_live().expect("a live session was admitted as such");
     }
 
     fn step(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) -> Stepped {
-        match self.solver.get() {
-            Keeper::Solving(_) if self.waits_for_set_up() => Stepped::On,
-            Keeper::Solving(_) if self.sends_out() => {
-                self.send_out(stopwatch);
-                Stepped::On
-            }
-            Keeper::Solving(_) => match self.step_solve(stopwatch, reports) {
-                Some(outcome) => Stepped::Ended(outcome),
-                None => Stepped::On,
-            },
-            Keeper::Live(_) => self.step_live(stopwatch, reports),
+        if self.solver.is_live() {
+            return self.step_live(stopwatch, reports);
         }
+        let step = self.solver.advance(stopwatch);
+        self.note(step, stopwatch, reports).map_or(Stepped::On, Stepped::Ended)
     }
 
-    fn step_solve(
-        &mut self,
-        stopwatch: &mut Stopwatch,
-        reports: &mut Vec<Report>,
-    ) -> Option<Outcome> {
-        let Keeper::Solving(engine) = self.solver.get_mut() else { return None };
-        let foreseen = engine.next_step_work();
-        let step = engine.step();
-        self.note_step(step, foreseen, None, stopwatch, reports)
-    }
-
-    /// What a step of a solve came to. One that was made elsewhere took so long there.
-    fn note_step(
-        &mut self,
-        step: Step,
-        foreseen: Work,
-        elsewhere: Option<Duration>,
-        stopwatch: &mut Stopwatch,
-        reports: &mut Vec<Report>,
-    ) -> Option<Outcome> {
-        match step {
-            Step::Prepared(preparation) => {
-                self.stage = Stage::Preparing;
-                let took = elsewhere.unwrap_or_else(|| stopwatch.lap(preparation.work));
-                self.note_preparation(preparation, took, reports);
-                None
-            }
-            Step::Iterated(progress) => {
-                self.stage = Stage::Iterating;
-                self.note_iteration(progress, stopwatch);
-                let announce_work = self.announce_work(Some(progress));
-                if self.update_every.is_due(self.since, announce_work) {
-                    self.announce(Some(progress), stopwatch, reports);
-                }
-                None
-            }
-            Step::Switched(switch) => {
-                stopwatch.lap(foreseen);
-                self.stage = Stage::Preparing;
-                let preconditioner = self.selection().preconditioner;
-                let iteration = self.iteration();
-                reports.push(Report::Switched { switch, preconditioner, iteration });
-                None
-            }
-            Step::Finished(outcome) => {
-                stopwatch.lap(foreseen);
-                let outcome = self.checked_outcome(outcome, stopwatch, reports);
-                self.announce_final(stopwatch, reports);
-                match &outcome {
-                    Outcome::Converged { .. } if self.is_live => drop(self.become_live()),
-                    Outcome::Stopped(reason) if self.is_live && reason.may_pass_with_a_change() => {
-                        reports.push(Report::Stuck(LiveStop::Method(reason.clone())));
-                        self.become_live();
-                        return None;
-                    }
-                    Outcome::Converged { .. } | Outcome::Stopped(_) => {}
-                }
-                if let Keeper::Solving(engine) = self.solver.get() {
-                    self.other_methods = engine.try_other_methods();
-                }
-                Some(outcome)
-            }
-        }
-    }
-
-    /// One piece of work of a live session. A settled state that is not worth its announcement yet is
-    /// left for the next quantum where changes wait that join it, and told otherwise.
+    /// Does one piece of work of a live session. A settled state that is not yet due is announced by the caller, or
+    /// left to the next quantum if updates are waiting.
     fn step_live(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) -> Stepped {
-        let Keeper::Live(live) = self.solver.get_mut() else { return Stepped::On };
-        if self.is_owed && live.engine().is_settled() {
+        if self.is_owed && self.solver.is_settled() {
             self.announce(None, stopwatch, reports);
             return Stepped::On;
         }
-        let worked = live.work(stopwatch);
-        let has_run_ended = live.take_run_ended();
-        let is_solved = live.engine().settlement().is_some();
-        self.next = live.plan_next();
+        let step = self.solver.advance(stopwatch);
+        let has_run_ended = self.solver.take_run_ended();
+        let is_solved = self.solver.settlement().is_some();
+        let has_moved =
+            matches!(step, StepReport::Settled(_) | StepReport::Advanced { has_moved: true, .. });
         self.is_owed |= has_run_ended;
-        let has_moved = self.note(worked, stopwatch, reports) || has_run_ended && self.is_owed;
-        if !has_moved {
+        self.note(step, stopwatch, reports);
+        if !(has_moved || has_run_ended && self.is_owed) {
             return Stepped::On;
         }
         let announce_work = self.announce_work(None);
@@ -447,38 +333,91 @@ impl Solve {
             self.announce(None, stopwatch, reports);
             return Stepped::On;
         }
-        match self.solver.get() {
-            Keeper::Live(live) if live.engine().is_settled() => Stepped::Settled,
-            _ => Stepped::On,
-        }
+        if self.solver.is_settled() { Stepped::Settled } else { Stepped::On }
     }
 
-    /// Whether `x` moved, which may be worth announcing.
-    fn note(
+    /// Installs a setup that ran in the background. Returns the outcome if the solve has ended.
+    fn take_over(
         &mut self,
-        worked: Worked,
+        FinishedSetUp { made, took }: FinishedSetUp,
         stopwatch: &mut Stopwatch,
         reports: &mut Vec<Report>,
-    ) -> bool {
-        match worked {
-            Worked::Advanced { work, has_moved: false } => self.note_work(work),
-            Worked::Advanced { work, has_moved: true } | Worked::Settled(work) => {
-                self.note_work(work);
-                self.is_owed = true;
-                return true;
-            }
-            Worked::Prepared { preparation, took } => {
+    ) -> Option<Outcome> {
+        let step = match made {
+            Ok(set_up) => self.solver.take_over(Ok(*set_up), took, stopwatch),
+            Err(failure) => self.solver.take_over(Err(&failure.message), took, stopwatch),
+        };
+        self.note(step, stopwatch, reports)
+    }
+
+    /// Accounts for one piece of work and reports it. Returns the outcome if the solve has ended.
+    fn note(
+        &mut self,
+        step: StepReport,
+        stopwatch: &mut Stopwatch,
+        reports: &mut Vec<Report>,
+    ) -> Option<Outcome> {
+        match step {
+            StepReport::Prepared { preparation, took } => {
+                self.stage = Stage::Preparing;
                 self.note_preparation(preparation, took, reports);
             }
-            Worked::Detached(job) => self.job = Some(job),
-            Worked::Stuck(stop) => {
+            StepReport::Detached(job) => self.job = Some(job),
+            StepReport::Idle if self.is_owed && self.solver.is_live() => {
                 self.announce(None, stopwatch, reports);
-                reports.push(Report::Stuck(stop));
             }
-            Worked::Idle if self.is_owed => self.announce(None, stopwatch, reports),
-            Worked::Idle => {}
+            StepReport::Idle => {}
+            StepReport::Iterated { progress, took } => {
+                self.stage = Stage::Iterating;
+                self.time_since += took;
+                self.note_work(progress.work);
+                if self.update_every.is_due(self.since, self.announce_work(Some(progress))) {
+                    self.announce(Some(progress), stopwatch, reports);
+                }
+            }
+            StepReport::Switched { switch, .. } => {
+                self.stage = Stage::Preparing;
+                let preconditioner = self.solver.selection().preconditioner;
+                let iteration = self.solver.iteration();
+                reports.push(Report::Switched { switch, preconditioner, iteration });
+            }
+            StepReport::Finished { outcome, .. } => {
+                return self.finish(outcome, stopwatch, reports);
+            }
+            StepReport::Advanced { work, has_moved: false } => self.note_work(work),
+            StepReport::Advanced { work, has_moved: true } | StepReport::Settled(work) => {
+                self.note_work(work);
+                self.is_owed = true;
+            }
+            StepReport::Stuck(stop) => {
+                self.announce(None, stopwatch, reports);
+                reports.push(Report::Stuck(self.solver.error_of(&stop)));
+            }
         }
-        false
+        None
+    }
+
+    /// Verifies and announces the end of the cold solve. A live session continues if an update could fix a failure.
+    fn finish(
+        &mut self,
+        outcome: Outcome,
+        stopwatch: &mut Stopwatch,
+        reports: &mut Vec<Report>,
+    ) -> Option<Outcome> {
+        let outcome = self.checked_outcome(outcome, stopwatch, reports);
+        self.announce_final(stopwatch, reports);
+        let stays = self.solver.mode() != Mode::Once;
+        match &outcome {
+            Outcome::Converged { .. } if stays => self.become_live(),
+            Outcome::Stopped(reason) if stays && reason.may_pass_with_a_change() => {
+                let stop = LiveStop::Method(reason.clone());
+                reports.push(Report::Stuck(self.solver.error_of(&stop)));
+                self.become_live();
+                return None;
+            }
+            Outcome::Converged { .. } | Outcome::Stopped(_) => self.error = self.solver.error(),
+        }
+        Some(outcome)
     }
 }
 
@@ -518,9 +457,9 @@ mod tests {
         let options = Options { method: MethodName::Jacobi, ..Options::default() };
         let mut guess = vec![1.0; n];
         guess[n / 2] += 1e-6;
-        let engine = Engine::new(system, analysis, Some(guess), options).unwrap();
+        let solver = Solver::open(system, analysis, Some(guess), options, Mode::Live).unwrap();
         let every = UpdateEvery::Auto;
-        let mut solve = Solve::new(engine, XPartialMax::AtMost(4), every).live();
+        let mut solve = Solve::new(solver, XPartialMax::AtMost(4), every);
         let clock = Clock::system();
         let run = |solve: &mut Solve, changes, lane| {
             quantum(&clock, solve, QuantumInput { changes, ..QuantumInput::default() }, lane)
@@ -529,16 +468,20 @@ mod tests {
         while solve.wants_work() {
             run(&mut solve, vec![], next);
         }
-        assert_eq!((solve.lane(), solve.is_converged()), (Lane::Short, true));
+        assert_eq!((solve.lane(), solve.solver().is_settled()), (Lane::Short, true));
         let mut delta = Update::default();
         delta.edit_rhs(0, Change::Add(5.0), None);
-        let before = solve.iteration();
+        let before = solve.solver().iteration();
         let report = run(&mut solve, vec![SourcedDelta::new(delta, None)], lane);
         assert_eq!((report.verdicts.len(), report.accepted.updates), (1, 1));
-        assert_eq!((solve.iteration(), &report.reports), (before, &vec![]), "nothing was stepped");
-        assert_eq!((solve.lane(), solve.is_converged()), (next, false));
+        assert_eq!(
+            (solve.solver().iteration(), &report.reports),
+            (before, &vec![]),
+            "nothing was stepped"
+        );
+        assert_eq!((solve.lane(), solve.solver().is_settled()), (next, false));
         run(&mut solve, vec![], next);
-        assert!(solve.iteration() > before, "that lane steps");
+        assert!(solve.solver().iteration() > before, "that lane steps");
     }
 
     #[test]
@@ -553,8 +496,8 @@ mod tests {
         let system = gallery::diagonally_dominant(n, 250_000, 1).unwrap();
         let analysis = Analysis::of(&system);
         let options = Options { update_tolerance: 0.0, ..Options::default() };
-        let engine = Engine::new(system, analysis, None, options).unwrap();
-        let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
+        let solver = Solver::open(system, analysis, None, options, Mode::Live).unwrap();
+        let mut solve = Solve::new(solver, XPartialMax::AtMost(4), UpdateEvery::Auto);
         let clock = Clock::scenario(&Timeline::default(), Timestamp { unix_microseconds: 0 });
         let charged = WorkCost::Charged { picoseconds_per_nonzero: 1_000 };
         let unwanted = CancelToken::new();
@@ -571,16 +514,16 @@ mod tests {
         while solve.wants_work() {
             run(&mut solve, vec![]);
         }
-        assert!(!solve.keeps_waiting(1_000), "nothing is under way");
+        assert!(!solve.solver().should_defer(1_000), "nothing is under way");
         let mut delta = Update::default();
         (0..n).for_each(|row| delta.edit_rhs(row, Change::Add(1e-3), None));
         run(&mut solve, vec![SourcedDelta::new(delta, None)]);
-        assert!(!solve.is_converged(), "one piece of work does not settle it");
-        assert!(solve.keeps_waiting(8) && !solve.keeps_waiting(7));
-        while !solve.is_converged() {
+        assert!(!solve.solver().is_settled(), "one piece of work does not settle it");
+        assert!(solve.solver().should_defer(8) && !solve.solver().should_defer(7));
+        while !solve.solver().is_settled() {
             run(&mut solve, vec![]);
         }
-        assert!(!solve.keeps_waiting(1_000), "it is settled");
+        assert!(!solve.solver().should_defer(1_000), "it is settled");
     }
 
     #[tokio::test]
@@ -588,8 +531,8 @@ mod tests {
         let system = gallery::poisson_2d(200, 1).unwrap();
         let analysis = Analysis::of(&system);
         let options = Options { method: MethodName::Direct, ..Options::default() };
-        let engine = Engine::new(system, analysis, None, options).unwrap();
-        let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
+        let solver = Solver::open(system, analysis, None, options, Mode::Live).unwrap();
+        let mut solve = Solve::new(solver, XPartialMax::AtMost(4), UpdateEvery::Auto);
         let clock = Clock::system();
         let run = |solve: &mut Solve, changes| {
             quantum(&clock, solve, QuantumInput { changes, ..QuantumInput::default() }, Lane::Short)
@@ -602,7 +545,7 @@ mod tests {
             let mut delta = Update::default();
             delta.edit_rhs(row, Change::Add(1.0), None);
             let report = run(&mut solve, vec![SourcedDelta::new(delta, None)]);
-            assert_eq!((report.accepted.updates, solve.is_converged()), (1, false));
+            assert_eq!((report.accepted.updates, solve.solver().is_settled()), (1, false));
         }
     }
 
@@ -618,8 +561,8 @@ mod tests {
             let method = MethodName::GaussSeidel;
             let options = Options { method, ..Options::default() };
             let mut nonzeros = system.nonzeros();
-            let engine = Engine::new(system, analysis, None, options).unwrap();
-            let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
+            let solver = Solver::open(system, analysis, None, options, Mode::Live).unwrap();
+            let mut solve = Solve::new(solver, XPartialMax::AtMost(4), UpdateEvery::Auto);
             // Until nothing is left to do and no set-up is out.
             let rest = |solve: &mut Solve| loop {
                 let set_up = solve.take_job().map(|job| {
@@ -653,7 +596,7 @@ mod tests {
                 );
                 nonzeros += report.accepted.new_entries as usize;
                 rest(&mut solve);
-                assert!(solve.is_converged());
+                assert!(solve.solver().is_settled());
                 // 4 of the bytes per row label the connected components, if there are several.
                 let (held, most) = (solve.memory_bytes(), (40 * nonzeros + 68 * ORDER) as u64);
                 assert!(held <= most, "{held} bytes for {nonzeros} entries, at most {most}");
@@ -666,8 +609,8 @@ mod tests {
         const BATCH: usize = 1 << 16;
         let system = gallery::diagonally_dominant(10, 50, 1).unwrap();
         let analysis = Analysis::of(&system);
-        let engine = Engine::new(system, analysis, None, Options::default()).unwrap();
-        let mut solve = Solve::new(engine, XPartialMax::AtMost(4), UpdateEvery::Auto).live();
+        let solver = Solver::open(system, analysis, None, Options::default(), Mode::Live).unwrap();
+        let mut solve = Solve::new(solver, XPartialMax::AtMost(4), UpdateEvery::Auto);
         let clock = Clock::system();
         let named = |id: usize| {
             let mut delta = Update::default();

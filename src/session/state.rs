@@ -24,7 +24,7 @@ use std::time::Duration;
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::oneshot;
 use weir_solver::CancelToken;
-use weir_solver::advanced::Outcome;
+use weir_solver::advanced::{Outcome, SolverExt};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::Tenant;
@@ -175,7 +175,7 @@ impl State {
         let SessionSeed {
             session,
             tenant,
-            mut engine,
+            mut solver,
             stream,
             warnings,
             listener,
@@ -184,16 +184,15 @@ impl State {
             solver_bytes_max,
         } = seed;
         let durability = durability.filter(|_| stream.live);
-        let log = Log::new(durability, at_work, engine.options().clone());
+        let log = Log::new(durability, at_work, solver.options().clone());
         let log = if restored.is_some() { log.came_from_store() } else { log };
         // After the log has the options: the next node may have more room.
-        engine.limit_memory(solver_bytes_max);
-        let summary = Summary::of(&engine);
-        let mut engine = *engine;
+        solver.limit_memory(solver_bytes_max);
+        let summary = Summary::of(&solver);
+        let mut solver = *solver;
         let unwanted = CancelToken::new();
-        engine.heed(unwanted.clone());
-        let solve = Solve::new(engine, stream.x_partial_max, stream.update_every);
-        let solve = if stream.live { solve.live() } else { solve };
+        solver.set_cancel_token(unwanted.clone());
+        let solve = Solve::new(solver, stream.x_partial_max, stream.update_every);
         let mut solve = if stream.verification_enabled { solve.checked() } else { solve };
         let (age, is_attached, opened_at) = match &restored {
             Some(restored) => (restored.age, restored.is_attached, restored.opened_at),
@@ -378,13 +377,13 @@ impl State {
         self.summary.follow(&solve);
         self.convergence.set_threshold(self.summary.residual_threshold);
         self.told.system_version = solve.system_version();
-        self.progress.iteration = solve.iteration();
+        self.progress.iteration = solve.solver().iteration();
         self.progress.settled_version = solve.settled_version();
-        self.runs.learn(solve.flops() - self.progress.flops, solve.is_converged());
+        self.runs.learn(solve.flops() - self.progress.flops, solve.solver().is_settled());
         self.progress.flops = solve.flops();
         // A change that came early has it live before its first solve was over.
-        self.has_solved |= solve.is_converged();
-        let judged_by_trend = solve.is_judged_by_trend();
+        self.has_solved |= solve.solver().is_settled();
+        let judged_by_trend = solve.solver().is_judged_by_trend();
         self.life = Life::Home(solve);
         self.observe(&report, judged_by_trend);
         self.settle_questions(&mut report, is_ending);
@@ -410,9 +409,11 @@ impl State {
         self.present.forget();
         let Some(solve) = self.life.take_solve() else { return };
         if !solve.is_retired() {
-            self.hold(solve.memory_bytes() + solve.next_step_bytes() + self.bytes_beside());
+            self.hold(
+                solve.memory_bytes() + solve.solver().next_step_bytes() + self.bytes_beside(),
+            );
         }
-        let changes = match solve.keeps_waiting(self.log.waiting_edits()) {
+        let changes = match solve.solver().should_defer(self.log.waiting_edits()) {
             true => vec![],
             false => self.log.send_out(),
         };
@@ -536,7 +537,7 @@ fn demand_of_changes(solve: &Solve, changes: &[SourcedDelta]) -> Demand {
     if solve.wants_work() || changes.iter().any(withdraws) {
         return Demand::Other;
     }
-    let (order, nonzeros) = solve.size();
+    let (order, nonzeros) = (solve.solver().order(), solve.solver().nonzeros());
     let edits: usize = changes.iter().map(SourcedDelta::edits).sum();
     Demand::Changes { entries: (order + nonzeros) as u64, edits: edits as u64 }
 }

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use futures_util::future::{Either, join, select};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use weir_solver::advanced::LinearSystem;
 
 use crate::ids::{FrameSequence, SessionId};
 use crate::node::{NewSession, NodeError, Opened};
@@ -22,8 +23,7 @@ use crate::simulation::audit::Audit;
 use crate::simulation::certificates::CertificateAsker;
 use crate::simulation::chronicle::{Operation, Party};
 use crate::simulation::costs::CostSender;
-use crate::simulation::findings::Fault;
-use crate::simulation::findings::SharedFindings;
+use crate::simulation::findings::{Fault, SharedFindings};
 use crate::simulation::frame_line::describe;
 use crate::simulation::judge::{FrameCount, KnownSystem};
 use crate::simulation::machine::Process;
@@ -87,12 +87,14 @@ impl Client {
         self.asked = Some(self.clock.now());
         self.travel().await;
         let process = self.machines.process().await;
-        let PreparedSession { engine, stream, warnings } = (self.prepare)();
-        let known = KnownSystem::new(engine.system(), self.plan.tolerance());
-        let order = engine.system().order();
+        let PreparedSession { solver, stream, warnings } = (self.prepare)();
+        let system = LinearSystem::new(solver.matrix(), solver.rhs().to_vec());
+        let known =
+            KnownSystem::new(&system.expect("the solver has accepted it"), self.plan.tolerance());
+        let order = solver.order();
         (self.socket, self.is_deleting) = (ClientSocket::default(), false);
         let opening = process.node.open(NewSession {
-            engine,
+            solver,
             stream,
             warnings,
             listener: Some(self.socket.clone()),

@@ -28,7 +28,7 @@ use crate::runtime::mistake::Mistake;
 use crate::runtime::recorder::{Record, Recorder};
 use crate::runtime::stopwatch::WorkCost;
 use crate::runtime::timeline::Timeline;
-use crate::session::opening::{PreparedSession, Refused};
+use crate::session::opening::PreparedSession;
 use crate::simulation::chronicle::Told;
 use crate::simulation::client::Client;
 use crate::simulation::faults::FaultKind;
@@ -76,7 +76,7 @@ pub enum WorldError {
     #[error("session `{session}`: {fault}")]
     System { session: String, fault: SystemError },
     #[error("session `{session}`: {refusal}")]
-    Refused { session: String, refusal: Refused },
+    Refused { session: String, refusal: weir_solver::Error },
 }
 
 /// Runs a scenario to its end, or to its time limit.
@@ -185,7 +185,7 @@ struct Source {
 }
 
 impl Source {
-    fn prepare(&self) -> Result<PreparedSession, Refused> {
+    fn prepare(&self) -> Result<PreparedSession, weir_solver::Error> {
         let Self { system, analysis, options, stream, .. } = self;
         let (system, analysis, options) = (system.clone(), analysis.clone(), options.clone());
         PreparedSession::of(system, analysis, None, options, stream.clone())

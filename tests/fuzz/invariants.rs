@@ -25,7 +25,7 @@ use weir::session::opening::PreparedSession;
 use weir::swarm::message::Message;
 use weir::swarm::pieces::PieceReader;
 use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs, write_matrix, write_vector};
-use weir_solver::advanced::{Edit, Rows, assemble};
+use weir_solver::advanced::{Edit, Rows, SolverExt, assemble};
 use weir_solver::{Change, CsrMatrix, Update};
 
 /// Keeps a run within memory, and reaches the limits themselves.
@@ -249,7 +249,8 @@ fn assert_explained(problem: &Problem) {
 fn accepted(request: Result<SolveRequest, Problem>) -> bool {
     match request.and_then(SolveRequest::assemble).and_then(PreparedSession::try_from) {
         Ok(session) => {
-            let system = session.engine.system();
+            let (matrix, rhs) = session.solver.into_parts();
+            let system = &LinearSystem::new(matrix, rhs).unwrap();
             assert_eq!(system.order(), system.rhs().len());
             assert!(system.rhs().iter().all(|value| value.is_finite()));
             assert_well_formed(system.matrix());

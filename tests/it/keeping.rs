@@ -13,9 +13,9 @@ use weir::runtime::storage::Storage;
 use weir::session::messages::CostVerdicts;
 use weir::session::solve::{CostVerdict, SourcedDelta};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
-use weir_solver::advanced::Engine;
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::{Change, Options, Update, gallery};
+use weir_solver::advanced::{Mode, SolverExt};
+use weir_solver::{Change, Options, Solver, Update, gallery};
 
 use crate::support::SharedStorage;
 
@@ -48,9 +48,9 @@ async fn a_session_outlives_the_failure_of_its_store_and_is_kept_again_as_a_whol
     let system = gallery::diagonally_dominant(100, 500, 2).unwrap();
     let mut rhs = system.rhs().to_vec();
     let analysis = Analysis::of(&system);
-    let engine = Engine::new(system, analysis, None, Options::default()).unwrap();
+    let solver = Solver::open(system, analysis, None, Options::default(), Mode::Live).unwrap();
     let opened = node.open(NewSession {
-        engine: Box::new(engine),
+        solver: Box::new(solver),
         stream: StreamOptions { live: true, ..StreamOptions::default() },
         warnings: vec![],
         listener: Some(ClientSocket::default()),

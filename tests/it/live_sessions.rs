@@ -12,8 +12,8 @@ use weir::session::messages::CostsUnavailable;
 use weir::session::solve::{CostVerdict, SourcedDelta};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{EditFault, Engine, LinearSystem, XPartialMax};
-use weir_solver::{BoundKind, Change, MethodName, Options, Update, gallery};
+use weir_solver::advanced::{EditFault, LinearSystem, Mode, SolverExt, XPartialMax};
+use weir_solver::{BoundKind, Change, MethodName, Options, Solver, Update, gallery};
 
 use crate::support::{dense_of, dense_solution};
 
@@ -38,11 +38,11 @@ impl Judge {
 pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
     let options = Options { method, tolerance: TOLERANCE, ..Options::default() };
     let analysis = Analysis::of(&system);
-    let engine = Engine::new(system, analysis, None, options).unwrap();
+    let solver = Solver::open(system, analysis, None, options, Mode::Live).unwrap();
     let stream =
         StreamOptions { live: true, x_partial_max: XPartialMax::All, ..StreamOptions::default() };
     NewSession {
-        engine: Box::new(engine),
+        solver: Box::new(solver),
         stream,
         warnings: vec![],
         listener: Some(ClientSocket::default()),

@@ -13,19 +13,19 @@ use weir::runtime::clock::Clock;
 use weir::runtime::config::NodeConfig;
 use weir::stream::frame_channel::ClientSocket;
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, XPartialMax};
-use weir_solver::{MethodName, Options, gallery};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, SolverExt, XPartialMax};
+use weir_solver::{MethodName, Options, Solver, gallery};
 
-fn engine(side: usize, options: Options) -> Box<Engine> {
+fn solver(side: usize, options: Options) -> Box<Solver> {
     let system = gallery::poisson_2d(side, 3).unwrap();
     let analysis = Analysis::of(&system);
-    Box::new(Engine::new(system, analysis, None, options).unwrap())
+    Box::new(Solver::open(system, analysis, None, options, Mode::Once).unwrap())
 }
 
 fn listened(side: usize, method: MethodName, stream: StreamOptions) -> NewSession {
     let options = Options { method, ..Options::default() };
     NewSession {
-        engine: engine(side, options),
+        solver: solver(side, options),
         stream,
         warnings: vec![],
         listener: Some(ClientSocket::default()),
@@ -209,10 +209,11 @@ async fn assert_truthful(
     let system =
         LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs.to_vec()).unwrap();
     let analysis = Analysis::of(&system);
-    let engine = Engine::new(system, analysis, guess.clone(), options.clone()).unwrap();
+    let solver =
+        Solver::open(system, analysis, guess.clone(), options.clone(), Mode::Once).unwrap();
     let stream = StreamOptions { x_partial_max: XPartialMax::All, ..StreamOptions::default() };
     let new = NewSession {
-        engine: Box::new(engine),
+        solver: Box::new(solver),
         stream,
         warnings: vec![],
         listener: Some(ClientSocket::default()),
@@ -290,7 +291,7 @@ async fn a_session_alone_is_told_what_it_may_take_and_keeps_to_it() {
     };
     let stream = StreamOptions::default();
     let new = NewSession {
-        engine: engine(90, options),
+        solver: solver(90, options),
         stream,
         warnings: vec![],
         listener: Some(ClientSocket::default()),
@@ -342,10 +343,10 @@ async fn a_factorisation_whose_session_is_deleted_frees_its_worker_at_once() {
     let system = gallery::diagonally_dominant(16_000, 80_000, 1).unwrap();
     let analysis = Analysis::of(&system);
     let options = Options { method: MethodName::Direct, ..Options::default() };
-    let engine = Box::new(Engine::new(system, analysis, None, options).unwrap());
+    let solver = Box::new(Solver::open(system, analysis, None, options, Mode::Once).unwrap());
     let stream = StreamOptions::default();
     let new =
-        NewSession { engine, stream, warnings: vec![], listener: Some(ClientSocket::default()) };
+        NewSession { solver, stream, warnings: vec![], listener: Some(ClientSocket::default()) };
     let Opened { session, frames } = node.open(new).await.unwrap();
     let mut frames = frames.unwrap();
     let is_ordered = |frame: &FrameBody| matches!(frame, FrameBody::Prepared(_));

@@ -21,8 +21,8 @@ use weir::session::messages::{CostsUnavailable, OpenRefused};
 use weir::session::solve::{CostVerdict, SourcedDelta};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, LinearSystem};
-use weir_solver::{Change, Options, Update, gallery};
+use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
+use weir_solver::{Change, Options, Solver, Update, gallery};
 
 use crate::support::SharedStorage;
 
@@ -32,9 +32,9 @@ fn system(order: usize, seed: u64) -> LinearSystem {
 
 fn live(system: LinearSystem) -> NewSession {
     let analysis = Analysis::of(&system);
-    let engine = Engine::new(system, analysis, None, Options::default()).unwrap();
+    let solver = Solver::open(system, analysis, None, Options::default(), Mode::Live).unwrap();
     NewSession {
-        engine: Box::new(engine),
+        solver: Box::new(solver),
         stream: StreamOptions { live: true, ..StreamOptions::default() },
         warnings: vec![],
         listener: None,

@@ -12,8 +12,8 @@ use weir::runtime::config::NodeConfig;
 use weir::session::solve::SourcedDelta;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, XPartialMax};
-use weir_solver::{Change, Options, Update, gallery};
+use weir_solver::advanced::{Mode, SolverExt, XPartialMax};
+use weir_solver::{Change, Options, Solver, Update, gallery};
 
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;
@@ -28,8 +28,8 @@ async fn open(node: &Node, stream: StreamOptions) -> SessionId {
     let system = gallery::poisson_2d(SIDE, 3).unwrap();
     let analysis = Analysis::of(&system);
     let options = Options { tolerance: 1e-9, ..Options::default() };
-    let engine = Box::new(Engine::new(system, analysis, None, options).unwrap());
-    let new = NewSession { engine, stream, warnings: vec![], listener: None };
+    let solver = Box::new(Solver::open(system, analysis, None, options, Mode::Live).unwrap());
+    let new = NewSession { solver, stream, warnings: vec![], listener: None };
     node.open(new).await.unwrap().session
 }
 

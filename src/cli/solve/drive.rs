@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use weir_solver::advanced::{
-    Engine, MethodSwitch, Outcome, Preparation, Progress, Step, StopReason,
-};
+use weir_solver::advanced::{MethodSwitch, Preparation, Progress, SolverExt, StepReport};
+use weir_solver::{Error, Solver};
 
 use crate::runtime::clock::Clock;
+use crate::runtime::stopwatch::{Stopwatch, WorkCost};
 
 /// How a solve on the command line ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Ending {
     Converged,
-    Stopped(StopReason),
+    Stopped(Error),
     TimeBudget(Duration),
     /// By Ctrl-C.
     Interrupted,
@@ -49,13 +49,12 @@ pub struct Limits {
 
 /// Steps until the engine has finished or is to stop.
 pub fn drive(
-    engine: &mut Engine,
+    solver: &mut Solver,
     limits: &Limits,
     clock: &Clock,
     watcher: &mut dyn Watcher,
 ) -> Driven {
-    let started = clock.now();
-    let mut lap = started;
+    let mut stopwatch = Stopwatch::start(clock, WorkCost::Measured);
     let mut driven = Driven {
         ending: Ending::Converged,
         preparations: vec![],
@@ -64,50 +63,41 @@ pub fn drive(
         iterate: Duration::ZERO,
     };
     driven.ending = loop {
-        let step = engine.step();
-        let now = clock.now();
-        let took = now.since(std::mem::replace(&mut lap, now));
-        match step {
-            Step::Prepared(preparation) => {
+        match solver.advance(&mut stopwatch) {
+            StepReport::Prepared { preparation, took } => {
                 driven.set_up += took;
                 watcher.prepared(&preparation);
                 driven.preparations.push(preparation.description);
             }
-            Step::Iterated(progress) => {
+            StepReport::Iterated { progress, took } => {
                 driven.iterate += took;
                 watcher.iterated(progress);
             }
-            Step::Switched(switch) => {
+            StepReport::Switched { switch, took } => {
                 driven.iterate += took;
                 watcher.switched(&switch);
                 driven.switches.push(switch);
             }
-            Step::Finished(outcome) => {
+            StepReport::Finished { took, .. } => {
                 driven.iterate += took;
-                break ending_of(outcome);
+                break solver.error().map_or(Ending::Converged, Ending::Stopped);
             }
+            other => unreachable!("a solver in `Mode::Once` does not report {other:?}"),
         }
-        let early = match limits.time.filter(|budget| now.since(started) >= *budget) {
+        let early = match limits.time.filter(|budget| stopwatch.elapsed() >= *budget) {
             Some(budget) => Some(Ending::TimeBudget(budget)),
             None => limits.interrupted.load(Ordering::Relaxed).then_some(Ending::Interrupted),
         };
         if let Some(ending) = early {
-            break stopped_early(engine, ending);
+            break stopped_early(solver, ending);
         }
     };
     driven
 }
 
-fn ending_of(outcome: Outcome) -> Ending {
-    match outcome {
-        Outcome::Converged { .. } => Ending::Converged,
-        Outcome::Stopped(reason) => Ending::Stopped(reason),
-    }
-}
-
 /// The last step may have been the one that converged.
-fn stopped_early(engine: &mut Engine, ending: Ending) -> Ending {
-    match engine.true_residual_norm() <= engine.residual_threshold() {
+fn stopped_early(solver: &mut Solver, ending: Ending) -> Ending {
+    match solver.residual_norm() <= solver.residual_threshold() {
         true => Ending::Converged,
         false => ending,
     }

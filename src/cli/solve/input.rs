@@ -4,9 +4,8 @@ use std::path::Path;
 
 use clap::Args;
 use weir_formats::edge_table::{EdgeTable, Injection};
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, LinearSystem, Step};
-use weir_solver::{Options, Undetermined};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::{Options, Undetermined, solve};
 
 use crate::cli::solve::report::Potential;
 use crate::cli::solve::{BadInput, SolveArguments};
@@ -110,12 +109,9 @@ impl Network {
                 break;
             }
             let surplus = self.table.surplus(&self.unknowns, self.system.rhs(), x);
-            let system = LinearSystem::new(self.system.matrix().clone(), surplus).ok()?;
-            let analysis = Analysis::of(&system);
-            let mut engine = Engine::new(system, analysis, None, Options::default()).ok()?;
-            while !matches!(engine.step(), Step::Finished(_)) {}
-            x.iter_mut().zip(engine.solution()).for_each(|(x, correction)| *x += correction);
-            last = Some(largest(engine.solution()));
+            let correction = solve(self.system.matrix(), surplus, Options::default()).ok()?.x;
+            x.iter_mut().zip(&correction).for_each(|(x, correction)| *x += correction);
+            last = Some(largest(&correction));
         }
         last
     }

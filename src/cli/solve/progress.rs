@@ -5,7 +5,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use weir_solver::advanced::{Engine, MethodSwitch, Preparation, Progress};
+use weir_solver::Solver;
+use weir_solver::advanced::{MethodSwitch, Preparation, Progress, SolverExt};
 
 use crate::cli::solve::drive::Watcher;
 use crate::policy::convergence::{Convergence, Measured};
@@ -50,9 +51,9 @@ pub struct ProgressDisplay {
 
 impl ProgressDisplay {
     /// On standard error if that is a terminal, otherwise invisible.
-    pub fn start(engine: &mut Engine, clock: &Clock) -> Self {
-        let residual_norm = engine.true_residual_norm();
-        let threshold = engine.residual_threshold();
+    pub fn start(solver: &mut Solver, clock: &Clock) -> Self {
+        let residual_norm = solver.residual_norm();
+        let threshold = solver.residual_threshold();
         let mut convergence = Convergence::new(threshold);
         convergence.observe(Measured::of(0, residual_norm));
         let bar = match std::io::stderr().is_terminal() {
@@ -60,13 +61,13 @@ impl ProgressDisplay {
             false => ProgressBar::hidden(),
         };
         bar.set_style(style());
-        bar.set_message(format!("setting up {}", engine.selection().method));
+        bar.set_message(format!("setting up {}", solver.selection().method));
         bar.enable_steady_tick(Duration::from_millis(100));
         Self {
             bar,
             decades: Decades::new(residual_norm, threshold),
             convergence,
-            relative_to: engine.rhs_norm(),
+            relative_to: solver.rhs_norm(),
             clock: clock.clone(),
             drawn: clock.now(),
         }

@@ -8,13 +8,12 @@ use std::time::Duration;
 use owo_colors::{AnsiColors, OwoColorize, Stream};
 use serde::Serialize;
 use weir_solver::advanced::analysis::{Analysis, Definiteness, DominanceKind};
-use weir_solver::advanced::{Engine, LinearSystem, MethodSwitch, Refusal};
-use weir_solver::{BoundKind, Options, StatedBound, Undetermined};
+use weir_solver::advanced::{LinearSystem, MethodSwitch, SolverExt};
+use weir_solver::{BoundKind, Error, Options, Solver, StatedBound, Undetermined};
 
 use crate::cli::solve::drive::{Driven, Ending};
 use crate::cli::solve::input::Network;
 use crate::cli::text::{grouped, seconds, significant, table};
-use crate::policy::remedy::way_out;
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::system_files::RhsSource;
@@ -192,19 +191,19 @@ impl Report {
     }
 
     /// Adds what the run did, and measures its result.
-    pub fn note_run(&mut self, driven: &Driven, engine: &mut Engine) {
-        let residual_norm = engine.true_residual_norm();
-        let rhs_norm = engine.rhs_norm();
-        self.method = engine.selection().method.as_str();
-        self.preconditioner = Some(engine.selection().preconditioner.as_str());
-        self.reasons.clone_from(&engine.selection().reasons);
+    pub fn note_run(&mut self, driven: &Driven, solver: &mut Solver) {
+        let residual_norm = solver.residual_norm();
+        let rhs_norm = solver.rhs_norm();
+        self.method = solver.selection().method.as_str();
+        self.preconditioner = Some(solver.selection().preconditioner.as_str());
+        self.reasons.clone_from(&solver.selection().reasons);
         self.preparations.clone_from(&driven.preparations);
         self.changes = driven.switches.iter().map(change).collect();
-        self.iterations = engine.iteration();
+        self.iterations = solver.iteration();
         self.residual_norm = Some(residual_norm);
         self.relative_residual =
             Some(if rhs_norm > 0.0 { residual_norm / rhs_norm } else { residual_norm });
-        let accuracy = engine.accuracy();
+        let accuracy = solver.solution().accuracy;
         self.error_bound = Some(Bound::of(accuracy.error_bound));
         self.certainty.clone_from(&accuracy.certainty);
         self.rounding_limited = accuracy.rounding_limited;
@@ -212,8 +211,8 @@ impl Report {
             accuracy.undetermined.iter().map(|part| (part.to_string(), part.way_out())).collect();
         self.undetermined = accuracy.undetermined;
         self.undetermined_more = accuracy.undetermined_more;
-        self.memory_bytes = Some(engine.memory_bytes());
-        self.note_ending(&driven.ending, engine);
+        self.memory_bytes = Some(solver.memory_bytes());
+        self.note_ending(&driven.ending);
     }
 
     /// Names the unknowns, which are nodes.
@@ -234,16 +233,16 @@ impl Report {
         self.potentials = network.potentials(x);
     }
 
-    fn note_ending(&mut self, ending: &Ending, engine: &Engine) {
+    fn note_ending(&mut self, ending: &Ending) {
         match ending {
             Ending::Converged => {
                 self.converged = true;
                 self.ended = "converged";
             }
-            Ending::Stopped(reason) => {
-                self.ended = reason.code();
-                self.detail = reason.to_string();
-                self.way_out = way_out(reason, engine.try_other_methods());
+            Ending::Stopped(error) => {
+                self.ended = error.kind().code();
+                self.detail = error.to_string();
+                self.way_out = error.hint().map(str::to_owned);
             }
             Ending::TimeBudget(budget) => {
                 self.ended = "time_budget";
@@ -257,7 +256,7 @@ impl Report {
     }
 
     /// The method would not start; the refusal itself names what would.
-    pub fn note_refusal(&mut self, refusal: &Refusal) {
+    pub fn note_refusal(&mut self, refusal: &Error) {
         self.detail = refusal.to_string();
     }
 

@@ -8,6 +8,7 @@ use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
+use weir_solver::advanced::Diagnosis;
 use weir_solver::advanced::entries::InquiryFault;
 
 use crate::http::access::{Access, AccessRule};
@@ -154,7 +155,8 @@ fn of_fault(fault: InquiryFault) -> Problem {
     match fault {
         InquiryFault::Refused(refusal) => refusal.into(),
         InquiryFault::Stopped(ref reason) => {
-            Problem::new(ProblemKind::of_stop(reason), fault.to_string())
+            let error = Diagnosis::Stopped(reason.clone()).into();
+            Problem::new(ProblemKind::of_solver(&error), fault.to_string())
         }
         // Indices and options were checked where they were read.
         InquiryFault::Entry(fault) => Problem::new(ProblemKind::Internal, fault.to_string()),

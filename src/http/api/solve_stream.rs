@@ -101,6 +101,6 @@ pub async fn open(
     prepared: PreparedSession,
     listener: Option<ClientSocket>,
 ) -> Result<Opened, HttpProblem> {
-    let PreparedSession { engine, stream, warnings } = prepared;
-    Ok(access.node.open(NewSession { engine, stream, warnings, listener }).await?)
+    let PreparedSession { solver, stream, warnings } = prepared;
+    Ok(access.node.open(NewSession { solver, stream, warnings, listener }).await?)
 }

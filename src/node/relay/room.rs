@@ -7,8 +7,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use serde_bytes::ByteBuf;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use weir_solver::Solver;
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, LinearSystem};
+use weir_solver::advanced::{LinearSystem, SolverExt};
 
 use crate::ids::SessionId;
 use crate::node::messages::{NoRoom, NotFetched, NotOpened, OpenSession, Release};
@@ -61,19 +62,19 @@ impl Node {
         else {
             return Err(refused.into());
         };
-        let OpenSession { tenant, engine, stream, warnings, listener, checkpoint, .. } = *open;
+        let OpenSession { tenant, solver, stream, warnings, listener, checkpoint, .. } = *open;
         // That copy was for the store of this node.
         drop(checkpoint);
-        let _reserved = relay.transit.reserve(engine.memory_bytes()).ok_or(refused)?;
-        let peers = self.peers_with_room(relay, overload, engine.memory_bytes()).await;
+        let _reserved = relay.transit.reserve(solver.memory_bytes()).ok_or(refused)?;
+        let peers = self.peers_with_room(relay, overload, solver.memory_bytes()).await;
         if peers.is_empty() {
             return Err(refused.into());
         }
         let (is_attached, opened_at) = (listener.is_some(), relay.clock().wall());
         let include_solution = stream.include_solution;
         let write = move || {
-            let (session, options) = (SessionId::from_bits(0), engine.options().clone());
-            let (epochs, checkpoint) = (EpochHistory::default(), as_asked(*engine));
+            let (session, options) = (SessionId::from_bits(0), solver.options().clone());
+            let (epochs, checkpoint) = (EpochHistory::default(), as_asked(*solver));
             SessionRecord {
                 session,
                 tenant,
@@ -169,10 +170,10 @@ impl Node {
 }
 
 /// The system and the guess as the client gave them. The matrix is not copied.
-fn as_asked(mut engine: Engine) -> Checkpoint {
+fn as_asked(mut solver: Solver) -> Checkpoint {
     // The owner has to tell the client that its guess was replaced, and to count changes of `x` from it.
-    let x = engine.take_replaced_guess().unwrap_or_else(|| engine.solution().to_vec());
-    let (matrix, rhs) = engine.into_system().into_parts();
+    let x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
+    let (matrix, rhs) = solver.into_parts();
     let (version, accepted, reports) = Default::default();
     Checkpoint { matrix, rhs, x, version, accepted, reports }
 }
@@ -184,10 +185,10 @@ fn prepare(record: &[u8], warnings: Vec<Warning>) -> Option<NewSession> {
     let system = LinearSystem::new(checkpoint.matrix, checkpoint.rhs).ok()?;
     let guess = Some(checkpoint.x).filter(|x| x.iter().any(|value| *value != 0.0));
     let analysis = Analysis::of(&system);
-    let PreparedSession { engine, stream, .. } =
+    let PreparedSession { solver, stream, .. } =
         PreparedSession::of(system, analysis, guess, options, stream).ok()?;
     Some(NewSession {
-        engine,
+        solver,
         stream,
         warnings,
         listener: is_attached.then(ClientSocket::at_another_node),

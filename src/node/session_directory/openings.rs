@@ -8,6 +8,7 @@ use actix::{Context, Handler};
 use rand::RngExt;
 use tokio::sync::oneshot;
 use weir_solver::MethodName;
+use weir_solver::advanced::SolverExt;
 
 use crate::ids::SessionId;
 use crate::node::messages::{NotOpened, OpenSession};
@@ -80,11 +81,11 @@ impl SessionDirectory {
     }
 
     fn open(&mut self, open: OpenSession) -> SessionId {
-        let OpenSession { tenant, engine, stream, warnings, listener, restored, checkpoint } = open;
-        let memory_bytes = engine.memory_bytes();
-        let kept_bytes = SESSION_VECTORS * 8 * engine.system().order() as u64;
+        let OpenSession { tenant, solver, stream, warnings, listener, restored, checkpoint } = open;
+        let memory_bytes = solver.memory_bytes();
+        let kept_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
         // `hybrid` makes do with what is free. A named method cannot, but a kept session can wait for room.
-        let can_wait = checkpoint.is_some() && engine.options().method != MethodName::Hybrid;
+        let can_wait = checkpoint.is_some() && solver.options().method != MethodName::Hybrid;
         let bytes_of_others = if can_wait { 0 } else { self.lasting_bytes() };
         let taken_bytes = bytes_of_others.saturating_add(memory_bytes + kept_bytes);
         let session = match &restored {
@@ -94,7 +95,7 @@ impl SessionDirectory {
         let seed = SessionSeed {
             session,
             tenant,
-            engine,
+            solver,
             stream,
             warnings,
             listener,
@@ -131,7 +132,7 @@ impl SessionDirectory {
             if waiting.asker.is_closed() {
                 continue;
             }
-            let opened = match self.entrance(waiting.open.engine.memory_bytes()) {
+            let opened = match self.entrance(waiting.open.solver.memory_bytes()) {
                 Entrance::Open => Ok(self.open(*waiting.open)),
                 Entrance::Soon => {
                     self.openings_waiting.waiting.push_front(waiting);
@@ -167,7 +168,7 @@ impl SessionDirectory {
             return;
         };
         let Some(waiting) = waiting.remove(at) else { return };
-        let refused = self.out_of_room(waiting.open.engine.memory_bytes());
+        let refused = self.out_of_room(waiting.open.solver.memory_bytes());
         let _ = waiting.asker.send(self.refuse(refused, waiting.open));
         self.settle_openings();
     }
@@ -187,7 +188,7 @@ impl Handler<OpenSession> for SessionDirectory {
 
     fn handle(&mut self, open: OpenSession, ctx: &mut Self::Context) -> Self::Result {
         self.openings_waiting.waiting.retain(|waiting| !waiting.asker.is_closed());
-        let needed_bytes = open.engine.memory_bytes();
+        let needed_bytes = open.solver.memory_bytes();
         let opened = match self.entrance(needed_bytes) {
             Entrance::Open => Ok(self.open(open)),
             Entrance::Soon if self.openings_waiting.waiting.len() < WAITING_MAX => {

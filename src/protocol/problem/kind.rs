@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{LiveStop, StopReason};
+use weir_solver::{Error, ErrorKind};
 
 /// The kind of a problem: last segment of its `type`, title, status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -178,32 +178,22 @@ impl ProblemKind {
 
     /// The kind of a solve that stopped without an answer. Its code is the reason of the stream's end,
     /// spelt as an address.
-    pub fn of_stop(stop: &StopReason) -> Self {
-        match stop {
-            StopReason::IterationLimit { .. } => Self::IterationLimit,
-            StopReason::Breakdown { .. } => Self::Breakdown,
-            StopReason::Indefinite { .. } => Self::Indefinite,
-            StopReason::Diverged { .. } => Self::Diverged,
-            StopReason::Stagnated { .. } => Self::Stagnated,
-            StopReason::Singular { .. } | StopReason::Inconsistent { .. } => Self::Singular,
-            StopReason::PrecisionLimit { .. } => Self::PrecisionLimit,
-            StopReason::Unsuited { .. } => Self::UnsuitedPreconditioner,
-            StopReason::OutOfMemoryBudget { .. } => Self::MemoryBudget,
-            StopReason::Corrupted { .. } => Self::Corrupted,
-        }
-    }
-
-    /// The kind of a changed system that nothing solves before its next change.
-    pub fn of_live_stop(stop: &LiveStop) -> Self {
-        match stop {
-            LiveStop::Method(stop) => Self::of_stop(stop),
-            LiveStop::Refused(_)
-            | LiveStop::DominanceLost { .. }
-            | LiveStop::NoRelaxationProof { .. }
-            | LiveStop::Relaxation(_)
-            | LiveStop::Path(_)
-            | LiveStop::NoPath { .. } => Self::UnsuitableMethod,
-            LiveStop::SetUpLost { .. } => Self::Internal,
+    pub fn of_solver(error: &Error) -> Self {
+        match error.kind() {
+            ErrorKind::InvalidSystem => Self::InvalidSystem,
+            ErrorKind::InvalidOptions | ErrorKind::InvalidUpdate => Self::InvalidRequest,
+            ErrorKind::UnsuitableMethod => Self::UnsuitableMethod,
+            ErrorKind::UnsuitedPreconditioner => Self::UnsuitedPreconditioner,
+            ErrorKind::Inconsistent | ErrorKind::Singular => Self::Singular,
+            ErrorKind::IterationLimit => Self::IterationLimit,
+            ErrorKind::Breakdown => Self::Breakdown,
+            ErrorKind::Indefinite => Self::Indefinite,
+            ErrorKind::Diverged => Self::Diverged,
+            ErrorKind::Stagnated => Self::Stagnated,
+            ErrorKind::PrecisionLimit => Self::PrecisionLimit,
+            ErrorKind::MemoryBudget => Self::MemoryBudget,
+            ErrorKind::Corrupted => Self::Corrupted,
+            ErrorKind::Cancelled | ErrorKind::Internal => Self::Internal,
         }
     }
 
@@ -686,6 +676,7 @@ impl ProblemKind {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use weir_solver::advanced::{Diagnosis, StopReason};
 
     use weir_solver::{MethodName, PreconditionerName};
 
@@ -724,8 +715,9 @@ mod tests {
             StopReason::Corrupted { rows: 1, first_row: 0 },
         ];
         for stop in stops {
-            let kind = ProblemKind::of_stop(&stop);
-            assert_eq!(kind.code(), stop.code().replace('_', "-"));
+            let error = Error::from(Diagnosis::Stopped(stop));
+            let kind = ProblemKind::of_solver(&error);
+            assert_eq!(kind.code(), error.kind().code().replace('_', "-"));
             assert!(ProblemKind::ALL.contains(&kind), "{kind:?} is explained");
         }
         let internal = EndReason::InternalError.as_str().replace('_', "-");

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use weir_solver::advanced::{Preparation, Progress, Selection, Work};
+use weir_solver::advanced::{Preparation, Progress, Selection, SolverExt, Work};
 
+use super::Solve;
 use super::report::{LiveReport, Measured, QuantumReport, Report, StateReport};
-use super::{Keeper, Solve};
 use crate::ids::SystemVersion;
 use crate::policy::announcing::SinceAnnounced;
 use crate::runtime::event::StateReached;
@@ -26,7 +26,7 @@ impl Solve {
     ) {
         let Preparation { description, work } = preparation;
         self.flops += work.flops;
-        let Selection { method, preconditioner, .. } = *self.selection();
+        let Selection { method, preconditioner, .. } = *self.solver.selection();
         reports.push(Report::Prepared { method, preconditioner, description, took });
     }
 
@@ -45,7 +45,7 @@ impl Solve {
         let version = self.system_version();
         let solved = match &state.live {
             Some(live) => live.settlement.map(|settlement| SystemVersion(settlement.version)),
-            None => self.is_converged().then_some(version),
+            None => self.solver.is_settled().then_some(version),
         };
         Some(StateReached { version, residual_norm: state.residual_norm, solved })
     }
@@ -54,30 +54,18 @@ impl Solve {
     /// stops may go back to its best state, so the iteration alone does not tell.
     pub(super) fn announce_final(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) {
         let (residual_norm, _) = self.standing();
-        let present = Measured { iteration: self.iteration(), residual_norm };
+        let present = Measured { iteration: self.solver.iteration(), residual_norm };
         if self.measured != Some(present) {
             self.announce(None, stopwatch, reports);
         }
-    }
-
-    pub(super) fn note_iteration(&mut self, progress: Progress, stopwatch: &mut Stopwatch) {
-        self.flops += progress.work.flops;
-        self.time_since += stopwatch.lap(progress.work);
-        self.since.iterations += 1;
-        self.since.work += progress.work;
     }
 
     /// Measuring the residual, where the method does not know it, and one pass over `x` for the
     /// entries that changed.
     pub(super) fn announce_work(&self, progress: Option<Progress>) -> Work {
         let is_measured = progress.is_some_and(|progress| progress.residual_is_true);
-        let order = self.size().0;
-        let pass = Work { nonzeros: order as u64, flops: 0 };
-        match self.solver.get() {
-            _ if is_measured => pass,
-            Keeper::Solving(engine) => pass + engine.announce_work(),
-            Keeper::Live(live) => pass + live.engine().announce_work(),
-        }
+        let pass = Work { nonzeros: self.solver.order() as u64, flops: 0 };
+        if is_measured { pass } else { pass + self.solver.measure_work() }
     }
 
     pub(super) fn announce(
@@ -88,43 +76,31 @@ impl Solve {
     ) {
         let measured = progress.filter(|progress| progress.residual_is_true);
         let work = self.announce_work(progress);
-        let (residual_norm, changes, live) = match self.solver.get_mut() {
-            Keeper::Solving(engine) => {
-                let residual_norm = match measured {
-                    Some(progress) => progress.residual_norm,
-                    None => engine.true_residual_norm(),
-                };
-                (residual_norm, self.changes.take(engine.solution().iter().copied()), None)
-            }
-            Keeper::Live(live) => {
-                let residual_norm = live.engine_mut().measure();
-                let error_bound = live.error_bound();
-                let is_settled = live.engine().is_settled();
-                let settlement = live.engine().settlement();
-                live.take_run_ended();
-                let drain = live.take_drain();
-                let report = LiveReport { drain, error_bound, is_settled, settlement };
-                (residual_norm, self.changes.take(live.engine().solution()), Some(report))
-            }
-        };
+        let solver = &mut self.solver;
+        let residual_norm = measured.map_or_else(|| solver.residual_norm(), |it| it.residual_norm);
+        let live = solver.is_live().then(|| {
+            let error_bound = solver.error_bound();
+            solver.take_run_ended();
+            let (is_settled, settlement) = (solver.is_settled(), solver.settlement());
+            LiveReport { drain: solver.take_drain(), error_bound, is_settled, settlement }
+        });
+        let changes = solver.take_changes(&mut self.changes);
         self.flops += work.flops;
         stopwatch.lap(work);
         let iterations = u32::try_from(self.since.iterations).unwrap_or(u32::MAX).max(1);
         let time_since = live.map_or(self.time_since, |live| live.drain.took);
         reports.push(Report::State(StateReport {
-            iteration: self.iteration(),
+            iteration: self.solver.iteration(),
             residual_norm,
             changes,
             iteration_time: time_since / iterations,
             flops: self.flops,
             live,
         }));
-        self.measured = Some(Measured { iteration: self.iteration(), residual_norm });
+        self.measured = Some(Measured { iteration: self.solver.iteration(), residual_norm });
         self.since = SinceAnnounced::default();
         self.time_since = Duration::ZERO;
         self.is_owed = false;
-        if let Keeper::Live(live) = self.solver.get_mut() {
-            self.next = live.plan_next();
-        }
+        self.solver.replan();
     }
 }

@@ -4,9 +4,9 @@
 //! Only a relaxation that is not certain to converge is judged by its trend. The norms of Krylov methods wander, so
 //! the solver watches those itself, iteration by iteration.
 
-use weir_solver::advanced::{Correction, Outcome, StopReason, Work};
+use weir_solver::advanced::{Correction, Outcome, SolverExt, StopReason, Work};
 
-use super::{Keeper, Report, Solve};
+use super::{Report, Solve};
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::question::Sample;
 
@@ -19,27 +19,15 @@ impl Solve {
         stopwatch: &mut Stopwatch,
         reports: &mut Vec<Report>,
     ) -> Option<StopReason> {
-        let nonzeros = 4 * self.size().1 as u64;
-        let corrected = match self.solver.get_mut() {
-            // It has come to its end meanwhile, and its state was looked at.
-            Keeper::Solving(engine) if engine.outcome().is_some() => return None,
-            Keeper::Solving(engine) => engine.correct(correction),
-            Keeper::Live(live) => live.correct(correction),
-        };
+        // A cold solve that has finished in the meantime needs no correction.
+        let corrected = self.solver.correct(correction).transpose()?;
+        let nonzeros = 4 * self.solver.nonzeros() as u64;
         stopwatch.lap(Work { nonzeros, flops: 2 * nonzeros });
         let corrected = match corrected {
             Ok(corrected) => corrected,
-            Err(reason) => {
-                if let Keeper::Solving(engine) = self.solver.get_mut() {
-                    engine.revoke(reason.clone());
-                }
-                return Some(reason);
-            }
+            Err(reason) => return Some(reason),
         };
-        if let Keeper::Live(live) = self.solver.get_mut() {
-            self.next = live.plan_next();
-        }
-        let iteration = self.iteration();
+        let iteration = self.solver.iteration();
         reports.push(Report::Corrected { correction, corrected, iteration });
         self.announce(None, stopwatch, reports);
         None
@@ -59,9 +47,9 @@ impl Solve {
         let state = self.probe(&Sample::All, stopwatch);
         let faults = state.verdict.faults;
         reports.push(Report::Checked(state));
-        match (self.solver.get_mut(), faults.first_row) {
-            (Keeper::Solving(engine), Some(first_row)) if faults.altered > 0 => {
-                engine.revoke(StopReason::Corrupted { rows: faults.altered, first_row })
+        match faults.first_row {
+            Some(first_row) if faults.altered > 0 => {
+                self.solver.revoke(StopReason::Corrupted { rows: faults.altered, first_row })
             }
             _ => outcome,
         }

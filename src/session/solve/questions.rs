@@ -5,16 +5,15 @@
 
 use weir_solver::CancelToken;
 use weir_solver::advanced::entries::Patience;
-use weir_solver::advanced::{Probed, Work};
+use weir_solver::advanced::{Probed, SolverExt, Work};
 
-use crate::ids::SystemVersion;
 use crate::policy::scheduling::{self, Lane};
 use crate::policy::verification::{Claim, Verdict};
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::question::{
     Answer, EntriesQuestion, EntriesState, MatrixState, ProbedState, Question, Sample,
 };
-use crate::session::solve::{Keeper, Solve};
+use crate::session::solve::Solve;
 
 impl Solve {
     /// The queue for a quantum that has these questions to answer.
@@ -33,14 +32,8 @@ impl Solve {
             Question::Matrix => self.copy_work(),
         });
         let nonzeros = read.sum();
-        let inquiry = match self.solver.get() {
-            _ if entries == 0 => Work::default(),
-            Keeper::Live(live) => live.engine().inquiry_work(entries),
-            // It is handed over first.
-            Keeper::Solving(engine) => {
-                Work { nonzeros: 4 * engine.system().nonzeros() as u64, flops: 0 }
-            }
-        };
+        let inquiry =
+            if entries == 0 { Work::default() } else { self.solver.inquiry_work(entries) };
         scheduling::lane(inquiry + Work { nonzeros, flops: 2 * nonzeros })
     }
 
@@ -60,16 +53,17 @@ impl Solve {
         questions.into_iter().map(answer).collect()
     }
 
-    fn copy_work(&self) -> u64 {
-        let (order, nonzeros) = self.size();
-        (order + nonzeros) as u64
+    /// Returns n and the number of stored entries of `A`.
+    fn size(&self) -> (usize, usize) {
+        (self.solver.order(), self.solver.nonzeros())
+    }
+
+    pub(super) fn copy_work(&self) -> u64 {
+        (self.solver.order() + self.solver.nonzeros()) as u64
     }
 
     fn copy_matrix(&self, stopwatch: &mut Stopwatch) -> MatrixState {
-        let matrix = match self.solver.get() {
-            Keeper::Solving(engine) => engine.system().matrix().clone(),
-            Keeper::Live(live) => live.engine().live().matrix().to_matrix(),
-        };
+        let matrix = self.solver.matrix();
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
         MatrixState { system_version: self.system_version(), matrix }
     }
@@ -77,21 +71,15 @@ impl Solve {
     /// Looks at rows and judges the state by them.
     pub(super) fn probe(&mut self, sample: &Sample, stopwatch: &mut Stopwatch) -> ProbedState {
         let started = stopwatch.elapsed();
-        let (system_version, iteration) = (self.system_version(), self.iteration());
+        let (system_version, iteration) = (self.system_version(), self.solver.iteration());
         let claim = Claim {
             order: self.size().0,
-            residual_threshold: self.residual_threshold(),
-            tolerance: self.options().tolerance,
-            x_max: self.x_max(),
-            is_settled: self.is_converged(),
+            residual_threshold: self.solver.residual_threshold(),
+            tolerance: self.solver.options().tolerance,
+            x_max: self.solver.x_max(),
+            is_settled: self.solver.is_settled(),
         };
-        let verdict = match self.solver.get_mut() {
-            Keeper::Solving(engine) => judge(&claim, sample, engine.probe()),
-            Keeper::Live(live) => {
-                let live = live.engine().live();
-                judge(&claim, sample, |row| live.probe(row))
-            }
-        };
+        let verdict = judge(&claim, sample, self.solver.probe());
         let nonzeros = look_work(verdict.rows, self.size());
         stopwatch.lap(Work { nonzeros, flops: 2 * nonzeros });
         let took = stopwatch.elapsed().saturating_sub(started);
@@ -105,15 +93,17 @@ impl Solve {
         stopwatch: &mut Stopwatch,
         unwanted: &CancelToken,
     ) -> EntriesState {
-        let live = self.become_live();
+        self.become_live();
         let EntriesQuestion { entries, options } = question;
         let started = stopwatch.elapsed();
-        let engine = live.engine_mut();
-        let (unknowns, nonzeros) = (engine.order(), engine.nonzeros());
-        let (system_version, converged) = (SystemVersion(engine.version()), engine.is_settled());
+        let (unknowns, nonzeros) = self.size();
+        let (system_version, converged) = (self.system_version(), self.solver.is_settled());
         let deadline = started.saturating_add(options.time_budget);
         let is_patient = || stopwatch.running() < deadline && !unwanted.is_cancelled();
-        let mut inquiry = engine.inquire(options.inquiry, Patience(&is_patient));
+        let mut inquiry = self
+            .solver
+            .inquire(options.inquiry, Patience(&is_patient))
+            .expect("the solver is live");
         let mut answers = Vec::with_capacity(entries.len());
         let mut lap = stopwatch.running();
         for (at, &entry) in entries.iter().enumerate() {

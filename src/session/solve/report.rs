@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use weir_solver::advanced::{
-    Changes, Corrected, Correction, LiveStop, MethodSwitch, Outcome, Settlement,
+    Accepted, Changes, Corrected, Correction, Drain, MethodSwitch, Outcome, Settlement,
 };
-use weir_solver::{MethodName, PreconditionerName, StatedBound};
+use weir_solver::{Error, MethodName, PreconditionerName, StatedBound};
 
 use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::session::question::{Answer, ProbedState};
 use crate::session::solve::CostVerdict;
-use crate::session::solve::live::{Accepted, Drain};
 
 /// The last state that was announced.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -43,7 +42,7 @@ pub enum Report {
         iteration: u64,
     },
     /// Nothing settles the changed system before its next change.
-    Stuck(LiveStop),
+    Stuck(Error),
 }
 
 /// A state of the iteration with the residual measured for it.

@@ -110,12 +110,13 @@ impl State {
         let (Some(certifying), Life::Home(solve)) = (&mut self.certifying, &mut self.life) else {
             return;
         };
-        if !solve.is_converged() {
+        if !solve.solver().is_settled() {
             return;
         }
         if certifying.is_wanted && !certifying.is_known {
             (certifying.is_wanted, certifying.is_known) = (false, true);
-            self.effects.push(Effect::Certify(ToCoordinator::Settled(Arc::new(solve.copy_x()))));
+            self.effects
+                .push(Effect::Certify(ToCoordinator::Settled(Arc::new(solve.solver_mut().x()))));
         }
         if certifying.told != certifying.consensus && !self.parking.is_closing() {
             solve.announce_again();

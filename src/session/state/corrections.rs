@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use weir_solver::advanced::{Corrected, Correction, MethodSwitch, StopReason};
+use weir_solver::advanced::{Corrected, Correction, MethodSwitch, SolverExt, StopReason};
 
 use crate::policy::correcting::{Cause, Corrector, Drift, DriftKind};
 use crate::policy::residuals::Observation;
@@ -45,9 +45,9 @@ impl Corrections {
     /// What is to be done about what was found, with the quantum that begins now.
     pub fn take(&mut self, solve: &Solve, at: Duration) -> Option<Correction> {
         let drift = self.found.take()?;
-        let may_be_made = solve.auto_correction() && !solve.is_retired();
+        let may_be_made = solve.solver().options().auto_correction && !solve.is_retired();
         let decided = match may_be_made {
-            true => self.corrector.decide(drift, solve.remedies(), at),
+            true => self.corrector.decide(drift, solve.solver().remedies(), at),
             false => None,
         };
         self.out = decided.and(Some(drift));

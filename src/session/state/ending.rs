@@ -6,10 +6,9 @@
 
 use tokio::sync::oneshot;
 use weir_solver::CancelToken;
-use weir_solver::advanced::{OtherMethods, Outcome, StopReason};
+use weir_solver::advanced::{Diagnosis, Outcome, StopReason};
 
 use crate::ids::FrameSequence;
-use crate::policy::remedy;
 use crate::protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, End, EndReason, FrameBody,
     StreamError,
@@ -46,13 +45,14 @@ impl State {
                 self.end_because(EndReason::Converged, detail.to_owned());
             }
             Outcome::Stopped(stop) => {
-                let others = self.life.solve().map_or(OtherMethods::None, Solve::other_methods);
-                if let Some(way_out) = remedy::way_out(&stop, others) {
+                let error = self.life.solve().and_then(Solve::error).cloned();
+                let error = error.unwrap_or_else(|| Diagnosis::Stopped(stop.clone()).into());
+                if let Some(hint) = error.hint() {
                     self.announce(vec![FrameBody::Error {
                         problem: StreamError {
-                            kind: ProblemKind::of_stop(&stop),
-                            detail: stop.to_string(),
-                            way_out: Some(way_out),
+                            kind: ProblemKind::of_solver(&error),
+                            detail: error.to_string(),
+                            way_out: Some(hint.to_owned()),
                         },
                     }]);
                 }

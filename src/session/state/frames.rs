@@ -1,11 +1,11 @@
 //! What a session's stream says of a quantum: states, set-ups, switches of method, signals of convergence
 //! and what keeps the present system from being solved.
 
-use weir_solver::advanced::{LiveStop, Settlement};
+use weir_solver::Error;
+use weir_solver::advanced::Settlement;
 
 use crate::ids::SystemVersion;
 use crate::policy::convergence::Measured;
-use crate::policy::remedy;
 use crate::protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, FrameBody, IterationUpdate,
     MethodChanged, Prepared, Restored, StreamError,
@@ -112,17 +112,17 @@ impl State {
     }
 
     /// Tells once why the present system is not solved; the next change may mend it.
-    pub(super) fn tell_stuck(&mut self, stop: &LiveStop) -> Option<FrameBody> {
-        let detail = stop.to_string();
+    pub(super) fn tell_stuck(&mut self, error: &Error) -> Option<FrameBody> {
+        let detail = error.to_string();
         if self.stuck.as_ref() == Some(&detail) {
             return None;
         }
         self.stuck = Some(detail.clone());
         Some(FrameBody::Error {
             problem: StreamError {
-                kind: ProblemKind::of_live_stop(stop),
+                kind: ProblemKind::of_solver(error),
                 detail,
-                way_out: Some(remedy::way_out_of_live_stop(stop, self.summary.method_requested)),
+                way_out: error.hint().map(str::to_owned),
             },
         })
     }

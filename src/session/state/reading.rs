@@ -7,6 +7,7 @@
 use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
+use weir_solver::advanced::SolverExt;
 
 use crate::ids::SystemVersion;
 use crate::protocol::frame::EndReason;
@@ -54,19 +55,19 @@ impl State {
         let (residual_norm, accuracy) = solve.standing();
         Some(SolutionState {
             system_version: solve.system_version(),
-            iteration: solve.iteration(),
+            iteration: solve.solver().iteration(),
             residual_norm,
             relative_residual: self.summary.relative(residual_norm),
-            converged: solve.is_converged(),
+            converged: solve.solver().is_settled(),
             accuracy,
-            x: self.present.share(|| solve.copy_x()),
+            x: self.present.share(|| solve.solver_mut().x()),
         })
     }
 
     /// Whether it waits for a change, and not for what it needs to solve its system.
     pub(super) fn is_at_rest(&self) -> bool {
         let Life::Home(solve) = &self.life else { return false };
-        let is_preparing = self.set_up.is_out() && !solve.is_converged();
+        let is_preparing = self.set_up.is_out() && !solve.solver().is_settled();
         self.stream.live && !solve.wants_work() && !is_preparing
     }
 

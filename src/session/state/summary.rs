@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Changes, Engine};
-use weir_solver::{MethodName, PreconditionerName};
+use weir_solver::advanced::{Changes, SolverExt};
+use weir_solver::{MethodName, PreconditionerName, Solver};
 
 use crate::ids::SystemVersion;
 use crate::protocol::frame::{
@@ -32,29 +32,29 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub fn of(engine: &Engine) -> Self {
+    pub fn of(solver: &Solver) -> Self {
         Self {
-            analysis: Arc::new(engine.analysis().clone()),
-            unknowns: engine.system().order(),
-            nonzeros: engine.system().nonzeros(),
-            tolerance: engine.options().tolerance,
-            rhs_norm: engine.rhs_norm(),
-            residual_threshold: engine.residual_threshold(),
-            iterations_max: engine.options().iterations_max,
-            method_requested: engine.options().method,
-            method: engine.selection().method,
-            preconditioner: engine.selection().preconditioner,
-            reasons: engine.selection().reasons.clone(),
+            analysis: Arc::new(solver.analysis().expect("a new solver is not live").clone()),
+            unknowns: solver.order(),
+            nonzeros: solver.nonzeros(),
+            tolerance: solver.options().tolerance,
+            rhs_norm: solver.rhs_norm(),
+            residual_threshold: solver.residual_threshold(),
+            iterations_max: solver.options().iterations_max,
+            method_requested: solver.options().method,
+            method: solver.selection().method,
+            preconditioner: solver.selection().preconditioner,
+            reasons: solver.selection().reasons.clone(),
         }
     }
 
     /// Takes over what changes of the system have made of it.
     pub fn follow(&mut self, solve: &Solve) {
-        self.method = solve.selection().method;
-        self.preconditioner = solve.selection().preconditioner;
-        self.rhs_norm = solve.rhs_norm();
-        self.residual_threshold = solve.residual_threshold();
-        self.nonzeros = solve.size().1;
+        self.method = solve.solver().selection().method;
+        self.preconditioner = solve.solver().selection().preconditioner;
+        self.rhs_norm = solve.solver().rhs_norm();
+        self.residual_threshold = solve.solver().residual_threshold();
+        self.nonzeros = solve.solver().nonzeros();
     }
 
     /// A residual norm against `‖b‖₂`, or itself where `b = 0`.

@@ -42,7 +42,7 @@ impl Session {
         let (analysis, options) = (Analysis::of(&system), Options::default());
         let stream = StreamOptions { live: true, ..StreamOptions::default() };
         let mut prepared = PreparedSession::of(system, analysis, None, options, stream).unwrap();
-        let checkpoint = Box::new(Checkpoint::of(&mut prepared.engine));
+        let checkpoint = Box::new(Checkpoint::of(&mut prepared.solver));
         Self::open(prepared, checkpoint, None, loses_solves)
     }
 
@@ -52,13 +52,13 @@ impl Session {
         restored: Option<Box<Restored>>,
         loses_solves: bool,
     ) -> Self {
-        let PreparedSession { engine, stream, warnings } = prepared;
+        let PreparedSession { solver, stream, warnings } = prepared;
         let (session, listener, checkpoint) = (id(), None, Some(checkpoint));
         let tenant = Tenant::default();
         let seed = SessionSeed {
             session,
             tenant,
-            engine,
+            solver,
             stream,
             warnings,
             listener,
@@ -351,5 +351,5 @@ fn the_memory_that_one_node_had_left_does_not_bind_the_next() {
     let Ready { prepared, .. } = restoring::restore(id(), &kept, Timestamp::default()).unwrap();
     let asked = Options::default().memory_bytes_max;
     assert!(asked > SOLVER_BYTES_MAX);
-    assert_eq!(prepared.engine.options().memory_bytes_max, asked);
+    assert_eq!(prepared.solver.options().memory_bytes_max, asked);
 }

@@ -42,8 +42,8 @@ type Candidate = (f64, u32, f64);
 
 impl ChangeTracker {
     /// Starts from an `x` that every reader knows.
-    pub fn new(x: &[f64], limit: XPartialMax) -> Self {
-        let published = if limit == XPartialMax::AtMost(0) { Vec::new() } else { x.to_vec() };
+    pub fn new(x: Vec<f64>, limit: XPartialMax) -> Self {
+        let published = if limit == XPartialMax::AtMost(0) { Vec::new() } else { x };
         Self { published, limit, largest: Vec::new() }
     }
 
@@ -127,7 +127,7 @@ mod tests {
             states in prop::collection::vec(prop::collection::vec(-8i32..8, 90), 1..8),
             count in 1u32..20,
         ) {
-            let mut tracker = ChangeTracker::new(&[0.0; 90], XPartialMax::AtMost(count));
+            let mut tracker = ChangeTracker::new(vec![0.0; 90], XPartialMax::AtMost(count));
             let mut held = vec![0.0; 90];
             for state in states {
                 let x: Vec<f64> = state.into_iter().map(f64::from).collect();
@@ -155,7 +155,7 @@ mod tests {
         fn applying_everything_published_reproduces_x(
             states in prop::collection::vec(prop::collection::vec(-1e3f64..1e3, 40), 1..8),
         ) {
-            let mut tracker = ChangeTracker::new(&[0.0; 40], XPartialMax::All);
+            let mut tracker = ChangeTracker::new(vec![0.0; 40], XPartialMax::All);
             let mut held = vec![0.0; 40];
             for x in states {
                 let Changes { indices, values, .. } = tracker.take(x.iter().copied());
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_limit_of_zero_publishes_nothing_and_holds_nothing() {
-        let mut tracker = ChangeTracker::new(&[0.0; 5], XPartialMax::AtMost(0));
+        let mut tracker = ChangeTracker::new(vec![0.0; 5], XPartialMax::AtMost(0));
         assert_eq!(tracker.take([1.0; 5].into_iter()), Changes::default());
         assert_eq!(tracker.memory_bytes(), 0);
     }

@@ -28,6 +28,17 @@ impl Engine {
         }
     }
 
+    /// Returns the error bound at any stage. Before the solve has ended, only a proof is reliable.
+    pub(crate) fn current_error_bound(&mut self) -> StatedBound {
+        match self.outcome {
+            Some(_) if self.accuracy.is_none() => self.accuracy().error_bound,
+            Some(_) => self.error_bound(),
+            None => Some(self.error_bound())
+                .filter(|bound| bound.kind == BoundKind::Proven)
+                .unwrap_or(StatedBound::NONE),
+        }
+    }
+
     /// All that is known of how good `x` is.
     pub fn accuracy(&mut self) -> Accuracy {
         if let Some(known) = &self.accuracy {

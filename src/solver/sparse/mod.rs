@@ -4,6 +4,7 @@ pub mod assembly;
 pub mod draws;
 pub mod floating;
 pub mod huge_pages;
+pub mod input;
 pub mod iterate;
 pub mod kernel;
 pub mod residual;

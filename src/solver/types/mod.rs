@@ -7,5 +7,6 @@ pub mod memory_fault;
 pub mod options;
 pub mod outcome;
 pub mod probe;
+pub mod timer;
 pub mod undetermined;
 pub mod update;

@@ -154,22 +154,6 @@ impl StopReason {
             }
         }
     }
-
-    /// The reason's name on the wire.
-    pub fn code(&self) -> &'static str {
-        match self {
-            Self::IterationLimit { .. } => "max_iterations",
-            Self::Breakdown { .. } => "breakdown",
-            Self::Indefinite { .. } => "indefinite",
-            Self::Diverged { .. } => "diverged",
-            Self::Stagnated { .. } => "stagnated",
-            Self::Singular { .. } | Self::Inconsistent { .. } => "singular",
-            Self::PrecisionLimit { .. } => "precision_limit",
-            Self::Unsuited { .. } => "unsuited_preconditioner",
-            Self::OutOfMemoryBudget { .. } => "memory_budget",
-            Self::Corrupted { .. } => "corrupted",
-        }
-    }
 }
 
 /// Why a method will not even start on a system. Says what would work instead.

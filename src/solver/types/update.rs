@@ -100,12 +100,54 @@ impl fmt::Display for DeltaMember {
 }
 
 impl Update {
-    /// Appends an edit of `b[row]`.
+    /// Creates an update without edits.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets `b[row]` to `value`.
+    #[must_use]
+    pub fn set_rhs(mut self, row: usize, value: f64) -> Self {
+        self.edit_rhs(row, Change::Set(value), None);
+        self
+    }
+
+    /// Adds `value` to `b[row]`.
+    #[must_use]
+    pub fn add_rhs(mut self, row: usize, value: f64) -> Self {
+        self.edit_rhs(row, Change::Add(value), None);
+        self
+    }
+
+    /// Sets `b[i]` to `values[i]` for every index of `values`.
+    #[must_use]
+    pub fn replace_rhs(mut self, values: &[f64]) -> Self {
+        (values.iter().enumerate())
+            .for_each(|(row, value)| self.edit_rhs(row, Change::Set(*value), None));
+        self
+    }
+
+    /// Sets `A[row, col]` to `value`. The entry need not be stored yet.
+    #[must_use]
+    pub fn set_entry(mut self, row: usize, col: usize, value: f64) -> Self {
+        self.edit_entry(row, col, Change::Set(value), None);
+        self
+    }
+
+    /// Adds `value` to `A[row, col]`. The entry need not be stored yet.
+    #[must_use]
+    pub fn add_entry(mut self, row: usize, col: usize, value: f64) -> Self {
+        self.edit_entry(row, col, Change::Add(value), None);
+        self
+    }
+
+    /// Appends an edit of `b[row]`. With `old_value` it is a compare-and-set: the update is rejected unless the entry
+    /// has exactly that value.
     pub fn edit_rhs(&mut self, row: usize, change: Change, old_value: Option<f64>) {
         self.rhs.push(Edit { place: RhsPlace { row }, change, old_value });
     }
 
-    /// Appends an edit of `A[row, col]`.
+    /// Appends an edit of `A[row, col]`. `old_value` is as in [`edit_rhs`](Self::edit_rhs).
     pub fn edit_entry(&mut self, row: usize, col: usize, change: Change, old_value: Option<f64>) {
         self.entries.push(Edit { place: EntryPlace { row, col }, change, old_value });
     }

@@ -4,8 +4,8 @@ use proptest::prelude::*;
 use weir::protocol::problem::{Problem, ProblemKind};
 use weir::protocol::solve::SolveRequest;
 use weir::session::opening::PreparedSession;
-use weir_solver::advanced::{Engine, MatrixArrays, Outcome, Step};
-use weir_solver::{MethodName, PreconditionerName};
+use weir_solver::advanced::MatrixArrays;
+use weir_solver::{MethodName, PreconditionerName, Solver};
 
 /// The plan's example 9.1, word for word.
 const PLAN_9_1: &str = r#"{
@@ -67,14 +67,9 @@ fn problem(body: &str) -> Problem {
     }
 }
 
-fn solved(mut engine: Engine) -> Vec<f64> {
-    loop {
-        match engine.step() {
-            Step::Finished(Outcome::Converged { .. }) => return engine.solution().to_vec(),
-            Step::Finished(Outcome::Stopped(reason)) => panic!("{reason}"),
-            Step::Prepared(_) | Step::Iterated(_) | Step::Switched(_) => {}
-        }
-    }
+fn solved(mut solver: Solver) -> Vec<f64> {
+    solver.settle().unwrap();
+    solver.x()
 }
 
 #[test]
@@ -94,10 +89,10 @@ fn the_plans_request_is_accepted_and_says_what_it_ignores() {
         .collect();
     insta::assert_snapshot!(warnings.join("\n"));
     assert!(session.stream.live, "`swarm_enabled` makes a session live");
-    let options = session.engine.options();
+    let options = session.solver.options();
     assert_eq!(options.preconditioner, Some(PreconditionerName::Jacobi));
     assert_eq!((options.method, options.iterations_max), (MethodName::Hybrid, 10_000));
-    let x = solved(*session.engine);
+    let x = solved(*session.solver);
     for (found, expected) in x.iter().zip([2.5, 4.0, 3.5]) {
         assert!((found - expected).abs() < 1e-7, "{x:?}");
     }
@@ -131,7 +126,8 @@ fn every_form_of_one_matrix_is_the_same_system() {
     let expected = prepared(&of_matrix(forms[0])).unwrap_or_else(|p| panic!("{}", p.detail));
     for form in forms {
         let session = prepared(&of_matrix(form)).unwrap_or_else(|p| panic!("{}", p.detail));
-        assert_eq!(session.engine.system(), expected.engine.system(), "{form}");
+        assert_eq!(session.solver.matrix(), expected.solver.matrix(), "{form}");
+        assert_eq!(session.solver.rhs(), expected.solver.rhs(), "{form}");
         assert_eq!(session.warnings, [], "{form}");
     }
 }

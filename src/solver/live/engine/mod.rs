@@ -1,6 +1,6 @@
 //! The engine of a live system: takes a solve over and keeps it solved while its costs change. Owns who
 //! may work (`offers`), that all who work share `(x, r)`, and what may be said of the state: settled,
-//! residual, error bound. Who works, and for how long, is decided by the caller (`policy::planning`).
+//! residual, error bound. Who works, and for how long, is decided by the planner.
 
 mod anew;
 mod background;

@@ -1,7 +1,7 @@
 //! What the governor has learnt about one engine: what its runs take, how long it is left alone after it
 //! has lost, and what its set-up would have saved. Owns when a loser is tried again.
 
-use weir_solver::advanced::Work;
+use crate::types::outcome::Work;
 
 /// Seconds that an entry takes before anything was measured.
 const SECONDS_PER_ENTRY: f64 = 1.5e-9;

@@ -1,18 +1,36 @@
-//! Says what a client can do when a solve stopped short.
+//! Hints: what the caller can do about an error.
 
-use weir_solver::MethodName;
-use weir_solver::advanced::{LiveStop, OtherMethods, StopReason};
+use crate::cold::OtherMethods;
+use crate::live::report::LiveStop;
+use crate::types::options::MethodName;
+use crate::types::outcome::{Refusal, StopReason};
 
-/// A way out for people, or `None` where there is none, or the client set the limit that was reached. A
-/// method is named only where it was seen to solve the system, or where it is said that it was not tried.
-pub fn way_out(reason: &StopReason, others: OtherMethods) -> Option<String> {
+/// Returns the hint for a method that cannot start.
+pub(crate) fn for_refusal(refusal: &Refusal) -> Option<String> {
+    match refusal {
+        Refusal::ZeroDiagonal { instead, .. }
+        | Refusal::NotSymmetric { instead, .. }
+        | Refusal::NotPositiveDefinite { instead, .. }
+        | Refusal::WrongClass { instead, .. } => {
+            Some(format!("use method `{instead}`, which chooses for you"))
+        }
+        Refusal::UselessPreconditioner { .. } => {
+            Some("leave `preconditioner` out: the method chooses one that it can use".to_owned())
+        }
+        Refusal::GuessLength { .. } | Refusal::GuessNotFinite { .. } | Refusal::Option(_) => None,
+    }
+}
+
+/// Returns the hint for a solve that stopped. There is none if the caller set the limit that was reached. Another method
+/// is recommended only if it was seen to solve the system, or with the remark that it was not tried.
+pub(crate) fn for_stop(reason: &StopReason, others: OtherMethods) -> Option<String> {
     match reason {
         StopReason::IterationLimit { .. } => match others {
-            OtherMethods::Hybrid(_) | OtherMethods::Unpreconditioned(_) => way_to(others),
+            OtherMethods::Hybrid(_) | OtherMethods::Unpreconditioned(_) => for_other_methods(others),
             OtherMethods::Untried | OtherMethods::None => None,
         },
         StopReason::PrecisionLimit { .. } => match others {
-            OtherMethods::Hybrid(_) | OtherMethods::Unpreconditioned(_) => way_to(others),
+            OtherMethods::Hybrid(_) | OtherMethods::Unpreconditioned(_) => for_other_methods(others),
             OtherMethods::Untried | OtherMethods::None => Some(
                 "take x as it is, this method comes no closer in numbers of 64 bits; or raise the tolerance"
                     .to_owned(),
@@ -32,7 +50,7 @@ pub fn way_out(reason: &StopReason, others: OtherMethods) -> Option<String> {
                 "raise the memory limit to at least {} MiB",
                 needed_bytes.div_ceil(1 << 20)
             );
-            Some(match way_to(others) {
+            Some(match for_other_methods(others) {
                 Some(other) => format!("{other}; or {raise}"),
                 None => raise,
             })
@@ -41,11 +59,11 @@ pub fn way_out(reason: &StopReason, others: OtherMethods) -> Option<String> {
         | StopReason::Indefinite { .. }
         | StopReason::Diverged { .. }
         | StopReason::Stagnated { .. }
-        | StopReason::Unsuited { .. } => way_to(others),
+        | StopReason::Unsuited { .. } => for_other_methods(others),
     }
 }
 
-fn way_to(others: OtherMethods) -> Option<String> {
+fn for_other_methods(others: OtherMethods) -> Option<String> {
     match others {
         OtherMethods::None => None,
         OtherMethods::Unpreconditioned(method) => Some(format!(
@@ -62,9 +80,8 @@ fn way_to(others: OtherMethods) -> Option<String> {
     }
 }
 
-/// What can be done where no engine settles a changed system of a session that was opened with the method
-/// `asked`.
-pub fn way_out_of_live_stop(stop: &LiveStop, asked: MethodName) -> String {
+/// Returns the hint for a version of a live system that no strategy solves. `asked` is the requested method.
+pub(crate) fn for_live_stop(stop: &LiveStop, asked: MethodName) -> String {
     let change = "change the system again: the session goes on, and tries anew with every change";
     let hybrid = match asked {
         MethodName::Hybrid => None,
@@ -75,7 +92,7 @@ pub fn way_out_of_live_stop(stop: &LiveStop, asked: MethodName) -> String {
         ),
     };
     let other = match stop {
-        LiveStop::Method(reason) => way_out(reason, OtherMethods::None).or(match reason {
+        LiveStop::Method(reason) => for_stop(reason, OtherMethods::None).or(match reason {
             StopReason::IterationLimit { .. } => None,
             _ => hybrid,
         }),

@@ -1,15 +1,16 @@
-//! Which engine works the changes of a live system in, and for how long. Learns from the session what
-//! each engine really takes; all times are given to it, so that it decides alike in every world.
+//! The planner: chooses the strategy for each update of a live system, and its time budget.
 //!
-//! Owns the choice, budgets and when a set-up has paid for itself beforehand; what there is to choose
-//! from is the engine's offer.
+//! It compares the cost estimates of the strategies, corrected by how long their earlier runs took, and starts a setup
+//! once that would have paid for itself. All times are supplied by the caller, so it is deterministic in simulation.
 
 mod accounts;
+pub(crate) mod change_delay;
 mod experience;
 
 use std::time::Duration;
 
-use weir_solver::advanced::{EngineName, LiveEnd, LiveWork, Offer, Work};
+use crate::live::report::{EngineName, LiveEnd, LiveWork, Offer};
+use crate::types::outcome::Work;
 
 use accounts::Accounts;
 use experience::{Experience, Forecasts};
@@ -53,6 +54,18 @@ const IDLE_PART: f64 = 0.1;
 /// A set-up this short is made without asking when there is nothing else to do.
 const IDLE_FREE: Duration = Duration::from_millis(200);
 
+/// A setup that is predicted to take longer runs in the background. Updates wait for a shorter one, which costs less
+/// than detaching it.
+const FOREGROUND_TIME_MAX: Duration = Duration::from_millis(1);
+
+/// So does a setup that may touch more entries in the worst case: about 5 ms of work.
+const FOREGROUND_ENTRIES_MAX: u64 = 2_000_000;
+
+/// Returns whether a setup is detached, to run in the background.
+pub fn is_background(predicted: Duration, at_most: Work) -> bool {
+    predicted > FOREGROUND_TIME_MAX || at_most.nonzeros > FOREGROUND_ENTRIES_MAX
+}
+
 /// One decision: who works, and for how long.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -61,7 +74,7 @@ pub struct Plan {
     pub predicted: Duration,
     /// The part of it that the set-up takes.
     pub set_up: Duration,
-    /// To be handed to [`LiveEngine::work`](weir_solver::advanced::LiveEngine::work).
+    /// To be handed to [`LiveEngine::work`](crate::live::engine::LiveEngine::work).
     pub entries_max: u64,
     /// Entries until settled as the engine foresaw them, for this version of the system.
     foreseen: Work,
@@ -416,9 +429,9 @@ impl Run {
 mod tests {
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
-    use weir_solver::advanced::Preparation;
 
     use super::*;
+    use crate::types::outcome::Preparation;
 
     /// An engine as it is foreseen and as it is, for one kind of change.
     #[derive(Clone, Copy)]
@@ -542,6 +555,16 @@ mod tests {
     const RELAXATION: EngineName = EngineName::Relaxation;
     const ITERATION: EngineName = EngineName::Iteration;
     const PATH: EngineName = EngineName::Path;
+
+    #[test]
+    fn a_set_up_is_made_in_the_background_when_it_is_long_or_may_become_so() {
+        let short = Duration::from_micros(300);
+        let few = Work { nonzeros: 10_000, flops: 20_000 };
+        let many = Work { nonzeros: 40_000_000, flops: 0 };
+        assert!(!is_background(short, few));
+        assert!(is_background(short, many));
+        assert!(is_background(Duration::from_millis(3), few));
+    }
 
     #[test]
     fn an_engine_that_changes_on_the_way_keep_from_its_end_is_abandoned_all_the_same() {

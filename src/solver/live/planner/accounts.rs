@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use weir_solver::advanced::EngineName;
+use crate::live::report::EngineName;
 
 /// An engine that was abandoned may try again when others have had so many times what the next best of them
 /// was foreseen to take.

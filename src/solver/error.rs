@@ -1,0 +1,220 @@
+//! The one error type of the solver.
+
+use std::fmt;
+
+use crate::cold::OtherMethods;
+use crate::hint;
+use crate::live::report::{LiveRefusal, LiveStop};
+use crate::sparse::system::SystemFault;
+use crate::types::options::MethodName;
+use crate::types::outcome::{Refusal, StopReason};
+use crate::types::undetermined::Undetermined;
+use crate::types::update::DeltaFault;
+
+/// An error with its diagnosis and, where something can be done about it, a hint.
+///
+/// `Display` prints the diagnosis. `{:#}` and `Debug` add the hint.
+#[derive(Clone, PartialEq)]
+pub struct Error(Box<Details>);
+
+#[derive(Clone, PartialEq)]
+struct Details {
+    diagnosis: Diagnosis,
+    hint: Option<String>,
+    undetermined: Vec<Undetermined>,
+}
+
+/// The class of an [`Error`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum ErrorKind {
+    /// `A` or `b` is malformed: sizes, indices or values.
+    InvalidSystem,
+    /// An option is out of range, or the initial guess is malformed.
+    InvalidOptions,
+    /// An edit cannot be applied. Nothing of the update was applied.
+    InvalidUpdate,
+    /// The requested method cannot work on this matrix.
+    UnsuitableMethod,
+    /// The requested preconditioner cannot be built for this matrix.
+    UnsuitedPreconditioner,
+    /// `A` is singular, and it was shown that no `x` solves the system. See [`Error::undetermined`].
+    Inconsistent,
+    /// `A` is numerically singular, and neither a solution nor a proof that there is none was found.
+    Singular,
+    /// [`Options::iterations_max`](crate::Options::iterations_max) was reached.
+    IterationLimit,
+    /// A quantity by which the method divides vanished.
+    Breakdown,
+    /// The method needs a positive definite matrix and found that `A` is not.
+    Indefinite,
+    /// The residual grew.
+    Diverged,
+    /// The residual stopped decreasing.
+    Stagnated,
+    /// Rounding errors are too large to accept any `x`.
+    PrecisionLimit,
+    /// The method needs more than [`Options::memory_bytes_max`](crate::Options::memory_bytes_max).
+    MemoryBudget,
+    /// The system was altered in memory.
+    Corrupted,
+    /// The [`CancelToken`](crate::CancelToken) was cancelled.
+    Cancelled,
+    /// A setup that the caller ran elsewhere was lost.
+    Internal,
+}
+
+impl ErrorKind {
+    /// Returns a stable code, such as `max_iterations`. A solve that stops has the same code on the server and in the
+    /// CLI. [`Inconsistent`](Self::Inconsistent) and [`Singular`](Self::Singular) share the code `singular`.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::InvalidSystem => "invalid_system",
+            Self::InvalidOptions => "invalid_options",
+            Self::InvalidUpdate => "invalid_update",
+            Self::UnsuitableMethod => "unsuitable_method",
+            Self::UnsuitedPreconditioner => "unsuited_preconditioner",
+            Self::Inconsistent | Self::Singular => "singular",
+            Self::IterationLimit => "max_iterations",
+            Self::Breakdown => "breakdown",
+            Self::Indefinite => "indefinite",
+            Self::Diverged => "diverged",
+            Self::Stagnated => "stagnated",
+            Self::PrecisionLimit => "precision_limit",
+            Self::MemoryBudget => "memory_budget",
+            Self::Corrupted => "corrupted",
+            Self::Cancelled => "cancelled",
+            Self::Internal => "internal",
+        }
+    }
+
+    fn of_stop(reason: &StopReason) -> Self {
+        match reason {
+            StopReason::IterationLimit { .. } => Self::IterationLimit,
+            StopReason::Breakdown { .. } => Self::Breakdown,
+            StopReason::Indefinite { .. } => Self::Indefinite,
+            StopReason::Diverged { .. } => Self::Diverged,
+            StopReason::Stagnated { .. } => Self::Stagnated,
+            StopReason::Singular { .. } => Self::Singular,
+            StopReason::Inconsistent { .. } => Self::Inconsistent,
+            StopReason::PrecisionLimit { .. } => Self::PrecisionLimit,
+            StopReason::Unsuited { .. } => Self::UnsuitedPreconditioner,
+            StopReason::OutOfMemoryBudget { .. } => Self::MemoryBudget,
+            StopReason::Corrupted { .. } => Self::Corrupted,
+        }
+    }
+}
+
+/// The typed details of an [`Error`].
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub enum Diagnosis {
+    /// Everything that is wrong with `A` and `b`. Never empty.
+    #[error("invalid system: {}", joined(.0))]
+    System(Vec<SystemFault>),
+    /// The solve cannot start with these options.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// The system can be solved once, but not updated.
+    #[error(transparent)]
+    NotLive(LiveRefusal),
+    /// The edits that cannot be applied. Never empty.
+    #[error("invalid update: {}", joined(.0))]
+    Update(Vec<DeltaFault>),
+    /// The first solve stopped.
+    #[error(transparent)]
+    Stopped(StopReason),
+    /// No strategy solves the current version of a live system.
+    #[error(transparent)]
+    Stuck(LiveStop),
+    /// The solve was cancelled.
+    #[error("the solve was cancelled")]
+    Cancelled,
+}
+
+fn joined(faults: &[impl ToString]) -> String {
+    faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+impl Error {
+    /// Returns the class of the error.
+    pub fn kind(&self) -> ErrorKind {
+        match self.diagnosis() {
+            Diagnosis::System(_) | Diagnosis::NotLive(_) => ErrorKind::InvalidSystem,
+            Diagnosis::Refused(
+                Refusal::Option(_) | Refusal::GuessLength { .. } | Refusal::GuessNotFinite { .. },
+            ) => ErrorKind::InvalidOptions,
+            Diagnosis::Update(_) => ErrorKind::InvalidUpdate,
+            Diagnosis::Stopped(reason) | Diagnosis::Stuck(LiveStop::Method(reason)) => {
+                ErrorKind::of_stop(reason)
+            }
+            Diagnosis::Stuck(LiveStop::SetUpLost { .. }) => ErrorKind::Internal,
+            Diagnosis::Refused(_) | Diagnosis::Stuck(_) => ErrorKind::UnsuitableMethod,
+            Diagnosis::Cancelled => ErrorKind::Cancelled,
+        }
+    }
+
+    /// Returns what the caller can do about the error. It is the hint that the server reports.
+    pub fn hint(&self) -> Option<&str> {
+        self.0.hint.as_deref()
+    }
+
+    /// Returns the parts of a singular system that `A` does not determine, with the imbalance of `b` in each. Empty for
+    /// other errors.
+    pub fn undetermined(&self) -> &[Undetermined] {
+        &self.0.undetermined
+    }
+
+    /// Returns the typed details, for a binding that needs more than the kind and the message.
+    pub fn diagnosis(&self) -> &Diagnosis {
+        &self.0.diagnosis
+    }
+
+    fn new(diagnosis: Diagnosis, hint: Option<String>) -> Self {
+        Self(Box::new(Details { diagnosis, hint, undetermined: vec![] }))
+    }
+
+    pub(crate) fn of_stop(reason: &StopReason, others: OtherMethods) -> Self {
+        Self::new(Diagnosis::Stopped(reason.clone()), hint::for_stop(reason, others))
+    }
+
+    pub(crate) fn of_live_stop(stop: &LiveStop, requested: MethodName) -> Self {
+        Self::new(Diagnosis::Stuck(stop.clone()), Some(hint::for_live_stop(stop, requested)))
+    }
+
+    pub(crate) fn with_undetermined(mut self, parts: &[Undetermined]) -> Self {
+        self.0.undetermined = parts.to_vec();
+        self
+    }
+}
+
+/// Adds the hint that follows from the diagnosis alone.
+impl From<Diagnosis> for Error {
+    fn from(diagnosis: Diagnosis) -> Self {
+        let hint = match &diagnosis {
+            Diagnosis::Refused(refusal) => hint::for_refusal(refusal),
+            Diagnosis::NotLive(_) => Some("rescale the system, or solve it once".to_owned()),
+            Diagnosis::Stopped(reason) => hint::for_stop(reason, OtherMethods::None),
+            Diagnosis::Stuck(stop) => Some(hint::for_live_stop(stop, MethodName::Hybrid)),
+            Diagnosis::System(_) | Diagnosis::Update(_) | Diagnosis::Cancelled => None,
+        };
+        Self::new(diagnosis, hint)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.diagnosis())?;
+        match self.hint() {
+            Some(hint) if f.alternate() => write!(f, "\nhint: {hint}"),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+/// Readable, because `unwrap` and `fn main() -> Result` print this form.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {self:#}", self.kind())
+    }
+}
+
+impl std::error::Error for Error {}

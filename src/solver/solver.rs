@@ -1,0 +1,332 @@
+//! The everyday API: [`solve`] and [`Solver`].
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::analysis::Analysis;
+use crate::error::{Diagnosis, Error};
+use crate::live::solve::StepReport;
+use crate::phase::{Mode, Phase, Phases};
+use crate::sparse::input::Matrix;
+use crate::sparse::system::{CsrMatrix, LinearSystem};
+use crate::types::accuracy::{Accuracy, StatedBound};
+use crate::types::cancel::CancelToken;
+use crate::types::options::{MethodName, Options};
+use crate::types::outcome::Outcome;
+use crate::types::timer::{Clock, StepTimer, Timer};
+use crate::types::update::Update;
+
+/// Solves `A x = b` once.
+///
+/// `a` is square, n × n (see [`Matrix`] for the accepted forms), and `b` has length n. By default the method is chosen
+/// from an analysis of `A`. If `A` is singular and `b` is consistent, the result is one of the solutions, and
+/// [`Accuracy::undetermined`] describes the others.
+///
+/// # Errors
+/// Invalid input, a method that does not suit `A`, a system without a solution, or a limit in `options`. See
+/// [`ErrorKind`](crate::ErrorKind).
+///
+/// ```
+/// use weir_solver::{Matrix, Options, solve};
+///
+/// let a = Matrix::from_triplets(2, [(0, 0, 4.0), (0, 1, 1.0), (1, 0, 1.0), (1, 1, 3.0)]);
+/// let solution = solve(a, [6.0, 7.0], Options::default())?;
+/// assert!((solution.x[1] - 2.0).abs() <= solution.error_bound().absolute);
+/// # Ok::<(), weir_solver::Error>(())
+/// ```
+pub fn solve(
+    a: impl Into<Matrix>,
+    b: impl Into<Vec<f64>>,
+    options: Options,
+) -> Result<Solution, Error> {
+    let mut solver = Solver::of(a.into(), b.into(), None, options, Mode::Once)?;
+    solver.settle()?;
+    Ok(solver.solution())
+}
+
+/// A solution with its accuracy.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Solution {
+    /// The unknowns, length n. All are finite.
+    pub x: Vec<f64>,
+    /// `‖b − A x‖₂`, computed from this `x`.
+    pub residual_norm: f64,
+    /// The error bound, an accuracy warning if there is one, and the null space of a singular `A`.
+    pub accuracy: Accuracy,
+    /// The method in use. `hybrid` is replaced by the method that it chose.
+    pub method: MethodName,
+    /// Iterations of all methods so far. A solve with a factorization counts as one.
+    pub iterations: u64,
+}
+
+impl Solution {
+    /// Returns the upper bound on the absolute error of each entry of `x`.
+    pub fn error_bound(&self) -> StatedBound {
+        self.accuracy.error_bound
+    }
+}
+
+/// The state in which [`Solver::step`] leaves the solver.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    /// `x` does not solve the current system yet.
+    Solving,
+    /// `x` solves the current system. Further steps prepare for later updates or prove the error bound.
+    Settled,
+    /// `x` solves the current system, and there is nothing to do before the next update.
+    Idle,
+}
+
+/// A system `A x = b` that stays solved while `A` and `b` change.
+///
+/// [`apply`](Self::apply) changes the system, and [`settle`](Self::settle) or [`step`](Self::step) brings `x` up to
+/// date. For each update a planner picks the cheapest of local relaxation, an update of a factorization, and a
+/// warm-started iterative method.
+///
+/// A solver owns all its data and is `Send` and `Sync`. It starts no threads, except that large products use the rayon
+/// pool if the `rayon` feature is on. Unless [`set_clock`](Self::set_clock) is called, the same calls give the same bits
+/// on any number of threads.
+///
+/// Reads take `&mut self` because they may compute a residual or a bound, which is cached.
+pub struct Solver {
+    pub(crate) phases: Phases,
+    cancel: CancelToken,
+    clock: Option<Clock>,
+}
+
+impl Solver {
+    /// Validates and analyzes the system, and chooses a method. Does not solve it yet: `x` starts at zero. O(nnz).
+    ///
+    /// `a` is square, n × n (see [`Matrix`] for the accepted forms), and `b` has length n.
+    ///
+    /// # Errors
+    /// Invalid input or options, a method that does not suit `A`, or values whose magnitude lies outside 1e-30 to
+    /// 1e30. [`solve`] scales such a system and accepts it.
+    pub fn new(
+        a: impl Into<Matrix>,
+        b: impl Into<Vec<f64>>,
+        options: Options,
+    ) -> Result<Self, Error> {
+        Self::of(a.into(), b.into(), None, options, Mode::Live)
+    }
+
+    /// Creates a solver like [`new`](Self::new) that starts from `x0`, of length n. A guess that is worse than zero
+    /// is ignored.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new), or `x0` has the wrong length or is not finite.
+    pub fn with_initial_guess(
+        a: impl Into<Matrix>,
+        b: impl Into<Vec<f64>>,
+        x0: impl Into<Vec<f64>>,
+        options: Options,
+    ) -> Result<Self, Error> {
+        Self::of(a.into(), b.into(), Some(x0.into()), options, Mode::Live)
+    }
+
+    fn of(
+        a: Matrix,
+        b: Vec<f64>,
+        guess: Option<Vec<f64>>,
+        options: Options,
+        mode: Mode,
+    ) -> Result<Self, Error> {
+        let system = a.into_system(b).map_err(Diagnosis::System)?;
+        let analysis = Analysis::of(&system);
+        Self::analyzed(system, analysis, guess, options, mode)
+    }
+
+    pub(crate) fn analyzed(
+        system: LinearSystem,
+        analysis: Analysis,
+        guess: Option<Vec<f64>>,
+        options: Options,
+        mode: Mode,
+    ) -> Result<Self, Error> {
+        let phases = Phases::new(system, analysis, guess, options, mode)?;
+        Ok(Self { phases, cancel: CancelToken::new(), clock: None })
+    }
+
+    /// Applies all edits of `update` or none, and returns the new [`version`](Self::version).
+    ///
+    /// `x` does not change until the next [`settle`](Self::settle) or [`step`](Self::step), so several updates can be
+    /// solved together. Updates are accepted at any time, also before the first solution and after a failed solve.
+    /// O(1) per edit; the first call also takes O(nnz).
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidUpdate`](crate::ErrorKind::InvalidUpdate) for an index out of range, a value that is not
+    /// finite or exceeds 1e30, or a failed compare-and-set. The system is then unchanged.
+    pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
+        let live = self.phases.go_live()?;
+        live.apply(update).map_err(Diagnosis::Update)?;
+        Ok(live.engine().version())
+    }
+
+    /// Works until `x` solves the current system and the solver is [idle](Status::Idle).
+    ///
+    /// # Errors
+    /// As [`step`](Self::step).
+    pub fn settle(&mut self) -> Result<(), Error> {
+        self.step(u64::MAX).map(drop)
+    }
+
+    /// Works until the solver is idle or has touched `budget` matrix entries. A million entries take about 2 ms.
+    ///
+    /// Every call makes progress. The budget is checked between pieces of work, so a call can exceed it by one piece:
+    /// an iteration, about 130,000 entries of relaxation, or a setup such as a factorization. Use a [`CancelToken`] to
+    /// interrupt a long setup.
+    ///
+    /// # Errors
+    /// The current system cannot be solved, or the solve was cancelled. The solver stays usable: `x` is its best
+    /// iterate, and the next update starts a new attempt. A cancelled solve resumes after [`CancelToken::reset`].
+    pub fn step(&mut self, budget: u64) -> Result<Status, Error> {
+        let mut timer = StepTimer::start(self.clock.as_ref());
+        self.phases.replan();
+        while self.phases.next().is_some() {
+            if self.cancel.is_cancelled() {
+                return Err(Diagnosis::Cancelled.into());
+            }
+            if let StepReport::Detached(job) = self.phases.advance(&mut timer) {
+                let set_up = job.run();
+                let took = timer.lap(set_up.work());
+                self.phases.take_over(Ok(set_up), took, &mut timer);
+            }
+            if timer.total().nonzeros >= budget {
+                break;
+            }
+        }
+        match (self.phases.next(), self.is_settled()) {
+            (None, true) => Ok(Status::Idle),
+            (Some(_), true) => Ok(Status::Settled),
+            (Some(_), false) => Ok(Status::Solving),
+            (None, false) => Err(self.phases.error().expect("a solver stops only with a reason")),
+        }
+    }
+
+    /// Returns whether `x` solves the current system to the tolerances, or as accurately as rounding allows. O(1).
+    pub fn is_settled(&self) -> bool {
+        match self.phases.get() {
+            Phase::Cold(cold) => matches!(cold.outcome(), Some(Outcome::Converged { .. })),
+            Phase::Live(live) => live.engine().is_settled(),
+        }
+    }
+
+    /// Returns a copy of the current `x`, length n. O(n); [`entry`](Self::entry) reads one value.
+    pub fn x(&mut self) -> Vec<f64> {
+        match self.phases.get_mut() {
+            Phase::Cold(cold) => cold.solution().to_vec(),
+            Phase::Live(live) => live.engine().copy_x(),
+        }
+    }
+
+    /// Returns `x[index]` and a bound on its error, or `None` if `index ≥ n`. O(1) for a settled system whose bound is
+    /// proven, otherwise up to O(n).
+    pub fn entry(&mut self, index: usize) -> Option<(f64, StatedBound)> {
+        match self.phases.get_mut() {
+            Phase::Cold(cold) => {
+                let value = *cold.solution().get(index)?;
+                let StatedBound { kind, absolute, .. } = cold.current_error_bound();
+                Some((value, StatedBound::stated(kind, absolute, value)))
+            }
+            Phase::Live(live) => live.engine_mut().read(index),
+        }
+    }
+
+    /// Returns an upper bound on the absolute error of each entry of `x`, against the exact solution of the current
+    /// system. It includes updates that are not settled yet. O(nnz) at most.
+    pub fn error_bound(&mut self) -> StatedBound {
+        match self.phases.get_mut() {
+            Phase::Cold(cold) => cold.current_error_bound(),
+            Phase::Live(live) => live.engine_mut().error_bound(),
+        }
+    }
+
+    /// Returns `‖b − A x‖₂` for the current system and `x`. O(nnz) at most.
+    pub fn residual_norm(&mut self) -> f64 {
+        match self.phases.get_mut() {
+            Phase::Cold(cold) => cold.true_residual_norm(),
+            Phase::Live(live) => live.engine_mut().measure(),
+        }
+    }
+
+    /// Returns a copy of the current `x` with its residual and accuracy, whether or not it is settled. O(nnz) at most.
+    pub fn solution(&mut self) -> Solution {
+        let residual_norm = self.residual_norm();
+        let accuracy = self.phases.accuracy();
+        let accuracy = accuracy.unwrap_or_else(|| Accuracy::of_bound(self.error_bound()));
+        let (method, iterations) = (self.phases.selection().method, self.phases.iteration());
+        Solution { x: self.x(), residual_norm, accuracy, method, iterations }
+    }
+
+    /// Returns n, the number of unknowns.
+    pub fn order(&self) -> usize {
+        self.rhs().len()
+    }
+
+    /// Returns the current `b`, length n.
+    pub fn rhs(&self) -> &[f64] {
+        match self.phases.get() {
+            Phase::Cold(cold) => cold.system().rhs(),
+            Phase::Live(live) => live.engine().live().rhs(),
+        }
+    }
+
+    /// Returns a copy of the current `A`. O(nnz).
+    pub fn matrix(&self) -> CsrMatrix {
+        match self.phases.get() {
+            Phase::Cold(cold) => cold.system().matrix().clone(),
+            Phase::Live(live) => live.engine().live().matrix().to_matrix(),
+        }
+    }
+
+    /// Returns the version of the system: 0 at first, and one more for each accepted update.
+    pub fn version(&self) -> u64 {
+        self.phases.version()
+    }
+
+    /// Returns the options in effect.
+    pub fn options(&self) -> &Options {
+        match self.phases.get() {
+            Phase::Cold(cold) => cold.options(),
+            Phase::Live(live) => live.engine().options(),
+        }
+    }
+
+    /// Makes [`step`](Self::step) and [`settle`](Self::settle) return
+    /// [`ErrorKind::Cancelled`](crate::ErrorKind::Cancelled) while `token` is cancelled.
+    pub fn set_cancel_token(&mut self, token: CancelToken) {
+        match self.phases.get_mut() {
+            Phase::Cold(cold) => cold.heed(token.clone()),
+            Phase::Live(live) => live.engine_mut().heed(token.clone()),
+        }
+        self.cancel = token;
+    }
+
+    /// Lets the planner compare strategies by measured time instead of by the number of matrix entries they touch.
+    ///
+    /// `now` returns the time since any fixed instant. The choice of strategy, and so the last digits of `x`, then
+    /// depend on timing.
+    ///
+    /// ```
+    /// # let a = weir_solver::Matrix::from_triplets(1, [(0, 0, 1.0)]);
+    /// # let mut solver = weir_solver::Solver::new(a, [1.0], Default::default())?;
+    /// let start = std::time::Instant::now();
+    /// solver.set_clock(move || start.elapsed());
+    /// # Ok::<(), weir_solver::Error>(())
+    /// ```
+    pub fn set_clock(&mut self, now: impl Fn() -> Duration + Send + Sync + 'static) {
+        self.clock = Some(Box::new(now));
+    }
+}
+
+impl fmt::Debug for Solver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Solver")
+            .field("order", &self.order())
+            .field("version", &self.version())
+            .field("method", &self.phases.selection().method)
+            .field("is_settled", &self.is_settled())
+            .finish_non_exhaustive()
+    }
+}

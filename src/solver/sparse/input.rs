@@ -1,0 +1,134 @@
+//! The forms in which a caller supplies `A`.
+
+use std::fmt::Display;
+
+use sprs::{CsMatI, SpIndex, TriMatI};
+
+use crate::sparse::system::{LinearSystem, MatrixArrays, SystemFault, SystemMember};
+
+/// The matrix `A` as input to [`solve`](crate::solve) or [`Solver::new`](crate::Solver::new).
+///
+/// Build it from triplets or from raw CSR or CSC arrays, or pass an `sprs` matrix (`CsMat` in either storage order, or
+/// `TriMat`; owned or borrowed) directly.
+///
+/// Indices count from 0, have any integer type, and may come in any order. Duplicates are summed, as in SciPy. The
+/// arrays are validated when the matrix is used. Rows and entries are limited to 2³² − 1 each.
+///
+/// ```
+/// use weir_solver::{Matrix, Options, solve};
+///
+/// // ⎡2 1⎤
+/// // ⎣0 4⎦
+/// let forms = [
+///     Matrix::from_triplets(2, [(0, 0, 2.0), (0, 1, 1.0), (1, 1, 4.0)]),
+///     Matrix::from_csr(2, [0, 2, 3], [0, 1, 1], [2.0, 1.0, 4.0]),
+///     Matrix::from_csc(2, [0, 1, 3], [0, 0, 1], [2.0, 1.0, 4.0]),
+///     sprs::CsMat::new((2, 2), vec![0, 2, 3], vec![0, 1, 1], vec![2.0, 1.0, 4.0]).into(),
+/// ];
+/// for a in forms {
+///     assert_eq!(solve(a, [4.0, 8.0], Options::default())?.x, [1.0, 2.0]);
+/// }
+/// # Ok::<(), weir_solver::Error>(())
+/// ```
+#[derive(Debug, Clone, PartialEq)]
+pub struct Matrix {
+    shape: (usize, usize),
+    /// An error if an index does not fit into 32 bits.
+    arrays: Result<MatrixArrays, SystemFault>,
+}
+
+impl Matrix {
+    /// Creates an n × n matrix from `(row, column, value)` triplets (COO format).
+    pub fn from_triplets<I>(n: usize, triplets: impl IntoIterator<Item = (I, I, f64)>) -> Self
+    where
+        I: TryInto<u32> + Copy + Display,
+    {
+        let (rows, cols, values): (Vec<I>, Vec<I>, Vec<f64>) = triplets.into_iter().collect();
+        let arrays = narrowed(SystemMember::RowIndices, rows).and_then(|row_indices| {
+            let col_indices = narrowed(SystemMember::ColIndices, cols)?;
+            Ok(MatrixArrays::Coordinates { row_indices, col_indices, values })
+        });
+        Self { shape: (n, n), arrays }
+    }
+
+    /// Creates an n × n matrix from CSR arrays: row `i` has `values[k]` in column `indices[k]`, for `k` from
+    /// `pointers[i]` to `pointers[i + 1] − 1`. `pointers` has length n + 1.
+    pub fn from_csr(
+        n: usize,
+        pointers: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
+        indices: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
+        values: impl Into<Vec<f64>>,
+    ) -> Self {
+        let arrays = narrowed(SystemMember::RowPointers, pointers).and_then(|row_pointers| {
+            let col_indices = narrowed(SystemMember::ColIndices, indices)?;
+            Ok(MatrixArrays::CompressedRows { row_pointers, col_indices, values: values.into() })
+        });
+        Self { shape: (n, n), arrays }
+    }
+
+    /// Creates an n × n matrix from CSC arrays: column `j` has `values[k]` in row `indices[k]`, for `k` from
+    /// `pointers[j]` to `pointers[j + 1] − 1`. `pointers` has length n + 1.
+    pub fn from_csc(
+        n: usize,
+        pointers: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
+        indices: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
+        values: impl Into<Vec<f64>>,
+    ) -> Self {
+        let arrays = narrowed(SystemMember::ColPointers, pointers).and_then(|col_pointers| {
+            let row_indices = narrowed(SystemMember::RowIndices, indices)?;
+            Ok(MatrixArrays::CompressedColumns { col_pointers, row_indices, values: values.into() })
+        });
+        Self { shape: (n, n), arrays }
+    }
+
+    pub(crate) fn into_system(self, rhs: Vec<f64>) -> Result<LinearSystem, Vec<SystemFault>> {
+        let (rows, cols) = self.shape;
+        LinearSystem::assemble(rows, cols, self.arrays.map_err(|fault| vec![fault])?, rhs)
+    }
+}
+
+fn narrowed(
+    member: SystemMember,
+    indices: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
+) -> Result<Vec<u32>, SystemFault> {
+    let expected = || format!("an integer from 0 to {}", u32::MAX);
+    (indices.into_iter().enumerate())
+        .map(|(at, index)| {
+            index.try_into().map_err(|_| SystemFault::at(member, at, expected(), index.to_string()))
+        })
+        .collect()
+}
+
+impl<I: SpIndex, P: SpIndex> From<CsMatI<f64, I, P>> for Matrix {
+    fn from(matrix: CsMatI<f64, I, P>) -> Self {
+        let (shape, is_csr) = (matrix.shape(), matrix.is_csr());
+        let pointers = matrix.proper_indptr().into_owned().into_iter().map(P::index);
+        let (_, indices, values) = matrix.into_raw_storage();
+        let indices = indices.into_iter().map(I::index);
+        let square = match is_csr {
+            true => Self::from_csr(shape.0, pointers, indices, values),
+            false => Self::from_csc(shape.0, pointers, indices, values),
+        };
+        Self { shape, ..square }
+    }
+}
+
+impl<I: SpIndex, P: SpIndex> From<&CsMatI<f64, I, P>> for Matrix {
+    fn from(matrix: &CsMatI<f64, I, P>) -> Self {
+        matrix.clone().into()
+    }
+}
+
+impl<I: SpIndex> From<&TriMatI<f64, I>> for Matrix {
+    fn from(matrix: &TriMatI<f64, I>) -> Self {
+        let triplets =
+            matrix.triplet_iter().map(|(value, (row, col))| (row.index(), col.index(), *value));
+        Self { shape: matrix.shape(), ..Self::from_triplets(matrix.rows(), triplets) }
+    }
+}
+
+impl<I: SpIndex> From<TriMatI<f64, I>> for Matrix {
+    fn from(matrix: TriMatI<f64, I>) -> Self {
+        Self::from(&matrix)
+    }
+}

@@ -1,0 +1,48 @@
+//! The time source of the planner. The solver never reads a clock by itself.
+
+use std::time::Duration;
+
+use crate::types::outcome::Work;
+
+/// The time per matrix entry on one core that is assumed when nothing is measured.
+const NANOSECONDS_PER_ENTRY: u64 = 2;
+
+/// Measures or models how long each piece of work took.
+pub trait Timer {
+    /// Returns the time since the previous call, during which `work` was done.
+    fn lap(&mut self, work: Work) -> Duration;
+}
+
+/// Returns the time that `work` takes at the assumed speed.
+pub(crate) fn modeled_time(work: Work) -> Duration {
+    Duration::from_nanos(work.nonzeros.saturating_mul(NANOSECONDS_PER_ENTRY))
+}
+
+/// A function that returns the time since a fixed instant.
+pub(crate) type Clock = Box<dyn Fn() -> Duration + Send + Sync>;
+
+/// The timer of one call of [`Solver::step`](crate::Solver::step). It also counts the work.
+pub(crate) struct StepTimer<'a> {
+    /// The caller's clock and its last reading.
+    clock: Option<(&'a Clock, Duration)>,
+    total: Work,
+}
+
+impl<'a> StepTimer<'a> {
+    pub fn start(clock: Option<&'a Clock>) -> Self {
+        Self { clock: clock.map(|now| (now, now())), total: Work::default() }
+    }
+
+    pub fn total(&self) -> Work {
+        self.total
+    }
+}
+
+impl Timer for StepTimer<'_> {
+    fn lap(&mut self, work: Work) -> Duration {
+        self.total += work;
+        let Some((now, last)) = &mut self.clock else { return modeled_time(work) };
+        let previous = std::mem::replace(last, now());
+        last.saturating_sub(previous)
+    }
+}
