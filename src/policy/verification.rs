@@ -9,7 +9,7 @@ mod schedule;
 pub use schedule::{Allowance, INTERVAL, PACES, Schedule, is_worth_all};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{Probed, solved};
+use weir_solver::advanced::{Probed, row_limit};
 
 /// Rows of one probe, at most.
 pub const PROBE_ROWS: usize = 100;
@@ -159,7 +159,7 @@ impl Faults {
     /// Notes what is wrong with a row, if anything is. Whether it is sound and within the tolerance, which
     /// only a state that says so of itself is at fault for not being.
     fn note(&mut self, claim: &Claim, probed: &Probed) -> bool {
-        let of_row = solved::row_limit(probed.norm, probed.rhs, claim.x_max, claim.tolerance);
+        let of_row = row_limit(probed.norm, probed.rhs, claim.x_max, claim.tolerance);
         let allowed = claim.residual_threshold.min(of_row) * (1.0 + ROUNDING) + rounding_of(probed);
         // Not so where the residual is no number.
         let is_within = probed.residual.abs() <= allowed;

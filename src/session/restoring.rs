@@ -5,7 +5,7 @@
 //! range of numbers for frames and versions (`policy::durability`). So a number that was ever announced never names
 //! anything else, even if what it named was not kept.
 
-use weir_solver::advanced::{LinearSystem, LiveSystem};
+use weir_solver::advanced::{LinearSystem, replay};
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::durability;
@@ -74,7 +74,7 @@ pub fn restore(
     })?;
     let system = match updates.is_empty() {
         true => system,
-        false => LiveSystem::replayed(system, updates.iter().map(|update| &update.delta))
+        false => replay(system, updates.iter().map(|update| &update.delta))
             .map_err(|fault| RestoreFault::System(fault.to_string()))?,
     };
     let kept_version = updates.last().map_or(version, |update| update.version);

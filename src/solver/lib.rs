@@ -1,27 +1,83 @@
-//! An incremental sparse linear solver.
+//! An incremental sparse linear solver: it keeps `A x = b` solved while `A` and `b` change, at a cost that follows the
+//! change, with an error bound on every answer.
+//!
+//! ```
+//! use weir_solver::{Matrix, Options, Solver, Update};
+//!
+//! fn main() -> Result<(), weir_solver::Error> {
+//!     let a = Matrix::from_triplets(2, [(0, 0, 4.0), (0, 1, -1.0), (1, 0, -1.0), (1, 1, 3.0)]);
+//!     let mut solver = Solver::new(a, [3.0, 2.0], Options::default())?;
+//!     solver.settle()?; // x = [1, 1]
+//!
+//!     solver.apply(&Update::new().add_rhs(0, 4.0).set_entry(1, 1, 4.0))?;
+//!     solver.settle()?; // x = [2, 1]
+//!
+//!     let (x, bound) = (solver.x(), solver.error_bound());
+//!     println!("x = {x:?} ± {bound}");
+//!     assert!((x[0] - 2.0).abs() <= bound.absolute);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! # Where to start
+//!
+//! | task | use |
+//! |---|---|
+//! | solve once | [`solve`] |
+//! | keep a system solved | [`Solver`], [`Update`] |
+//! | supply `A` as triplets, CSR or CSC arrays, or an [`sprs`] matrix | [`Matrix`] |
+//! | choose a method, tolerance or memory limit | [`Options`] |
+//! | know how accurate `x` is | [`StatedBound`], [`Accuracy`] |
+//! | bound the time of a call, or interrupt it | [`Solver::step`], [`CancelToken`] |
+//! | handle a singular system or bad input | [`Error`], [`Undetermined`] |
+//! | generate test systems | [`gallery`] |
+//! | schedule and verify the work, as a server does | [`advanced`] |
+//!
+//! `A` is square and real, and numbers are `f64`. The default method analyzes `A` and chooses among sparse Cholesky, LDLᵀ
+//! and LU factorizations, and CG, BiCGStab and GMRES with Jacobi, ILU or algebraic multigrid preconditioning.
+//!
+//! The `examples` folder has a power grid with changing loads, and implicit time stepping.
+//!
+//! # Features
+//!
+//! | feature | default | effect |
+//! |---|---|---|
+//! | `rayon` | yes | Runs large products and setups on the rayon thread pool. The results are the same, bit for bit. |
+//! | `serde` | no | Derives `Serialize` and `Deserialize` for updates, accuracy reports and the names of methods. |
+//! | `schemars` | no | Derives `JsonSchema` for accuracy reports and the names of methods. Implies `serde`. |
+
+#![warn(unnameable_types)]
 
 pub mod advanced;
 pub mod gallery;
 
-pub mod analysis;
-pub mod bounds;
+mod analysis;
+mod bounds;
 mod cold;
-pub mod direct;
-pub mod entries;
+mod direct;
+mod entries;
 mod error;
 mod hint;
-pub mod live;
+mod live;
 mod method;
 mod phase;
-pub mod preconditioner;
+mod preconditioner;
 mod solver;
-pub mod sparse;
+mod sparse;
+#[cfg(test)]
+mod tests;
 mod types;
+
+// Lets `tests/oracle.rs` name this crate as the server's tests do.
+#[cfg(test)]
+extern crate self as weir_solver;
 
 pub use error::{Error, ErrorKind};
 pub use solver::{Solution, Solver, Status, solve};
 pub use sparse::input::Matrix;
 pub use sparse::system::CsrMatrix;
+/// The version of `sprs` whose matrices this crate accepts.
+pub use sprs;
 pub use types::accuracy::{Accuracy, BoundKind, StatedBound};
 pub use types::cancel::CancelToken;
 pub use types::options::{MethodName, Options, PreconditionerName, Sweep, UnknownName};

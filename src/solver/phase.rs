@@ -63,7 +63,11 @@ impl Phases {
         if mode != Mode::Once {
             LiveEngine::admits(&cold).map_err(Diagnosis::NotLive)?;
         }
-        Ok(Self { current: Some(Phase::Cold(Box::new(cold))), mode, first_version: 0 })
+        Ok(Self::of_cold(cold, mode))
+    }
+
+    pub fn of_cold(cold: Engine, mode: Mode) -> Self {
+        Self { current: Some(Phase::Cold(Box::new(cold))), mode, first_version: 0 }
     }
 
     pub fn get(&self) -> &Phase {

@@ -148,6 +148,11 @@ impl Solver {
         Ok(Self { phases, cancel: CancelToken::new(), clock: None })
     }
 
+    #[cfg(test)]
+    pub(crate) fn of_cold(cold: crate::cold::Engine) -> Self {
+        Self { phases: Phases::of_cold(cold, Mode::Live), cancel: CancelToken::new(), clock: None }
+    }
+
     /// Applies all edits of `update` or none, and returns the new [`version`](Self::version).
     ///
     /// `x` does not change until the next [`settle`](Self::settle) or [`step`](Self::step), so several updates can be

@@ -7,9 +7,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 use weir_formats::matrix_market::{write_matrix, write_vector};
 use weir_solver::advanced::LinearSystem;
-use weir_solver::gallery;
+use weir_solver::{gallery, solve};
 
-use crate::support::{dense_solution, solve};
+use crate::support::dense_solution;
 
 fn weir(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_weir"))
@@ -87,7 +87,7 @@ fn entries_of_a_grid_agree_with_a_solve() {
     let output = weir(&[&path, "--entries", "5,9239", "--absolute-accuracy", "1e-4", "--json"]);
     let answer = document(&output);
     let options = weir_solver::Options { tolerance: 1e-12, ..weir_solver::Options::default() };
-    let x = solve(system, None, options).unwrap().x;
+    let x = solve(system.matrix(), system.rhs(), options).unwrap().x;
     for (entry, index) in answer["entries"].as_array().unwrap().iter().zip([5, 9_239]) {
         let bound = entry["error_bound"]["absolute"].as_f64().unwrap();
         let error = (entry["value"].as_f64().unwrap() - x[index]).abs();

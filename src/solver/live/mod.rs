@@ -5,7 +5,7 @@
 //! is the loop that joins the two.
 
 pub(crate) mod engine;
-pub mod planner;
+pub(crate) mod planner;
 pub(crate) mod proof;
 pub(crate) mod relax;
 pub(crate) mod report;
@@ -14,12 +14,3 @@ pub(crate) mod system;
 pub(crate) mod tolerance;
 pub(crate) mod update;
 pub(crate) mod warm;
-
-pub use crate::types::update::{EntryPlace, FAULTS_MAX, RhsPlace};
-pub use engine::{LiveInquiry, PUSH_ENTRIES_MAX};
-pub use relax::push::Relaxed;
-pub use relax::relaxation_proof::{Ground, RelaxationProof, RelaxationRefusal};
-pub use report::{RelaxationEnd, RelaxationFailure};
-pub use system::healing::Repaired;
-pub use system::matrix::{ENTRIES_MAX, LiveMatrix};
-pub use system::{Applied, EntryChange, LiveFault, Measurement, ReplayFault, RhsChange};

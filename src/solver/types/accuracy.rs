@@ -1,6 +1,8 @@
 //! How good an `x` is, in every answer the same: what is known of its error, how many digits can be trusted, and what
 //! the matrix leaves open.
 
+use std::fmt;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -85,6 +87,17 @@ pub struct StatedBound {
     pub absolute: f64,
     /// Against `‖x*‖∞` or the entry of `x*`; none where that may be 0.
     pub relative: Option<f64>,
+}
+
+/// Prints the absolute bound, rounded up to two digits, and its kind: `1.3e-9 (proven)`.
+impl fmt::Display for StatedBound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.kind == BoundKind::None {
+            return f.write_str("unknown");
+        }
+        // Rounding to two digits takes off less than 5 %.
+        write!(f, "{:.1e} ({})", 1.05 * self.absolute, self.kind.as_str())
+    }
 }
 
 impl StatedBound {

@@ -301,22 +301,6 @@ impl LiveSystem {
         doubt.is_nan() || doubt >= self.threshold.value()
     }
 
-    /// The system after these changes, made in their order. O(nnz) and O(1) for each edit.
-    ///
-    /// # Errors
-    /// One of them, at this place, does not fit the system that those before it made.
-    pub fn replayed<'a>(
-        system: LinearSystem,
-        deltas: impl IntoIterator<Item = &'a Update>,
-    ) -> Result<LinearSystem, ReplayFault> {
-        let zeros = vec![0.0; system.order()];
-        let mut live = Self::new(system, &zeros, 1.0, ENTRIES_MAX)?;
-        for (at, delta) in deltas.into_iter().enumerate() {
-            live.apply(delta).map_err(|faults| ReplayFault::Refused { at, faults })?;
-        }
-        Ok(live.to_system())
-    }
-
     /// A copy of the system as it stands. O(nnz).
     pub fn to_system(&self) -> LinearSystem {
         LinearSystem::new(self.matrix.to_matrix(), self.rhs.clone())
@@ -464,4 +448,20 @@ fn larger(largest: f64, value: f64) -> f64 {
     let size = value.abs();
     // What is not a number is never left again.
     if size > largest || size.is_nan() { size } else { largest }
+}
+
+/// Returns the system after `updates`, applied in order. O(nnz), plus O(1) per edit.
+///
+/// # Errors
+/// An update cannot be applied to the system that the earlier ones left.
+pub fn replay<'a>(
+    system: LinearSystem,
+    updates: impl IntoIterator<Item = &'a Update>,
+) -> Result<LinearSystem, ReplayFault> {
+    let zeros = vec![0.0; system.order()];
+    let mut live = LiveSystem::new(system, &zeros, 1.0, ENTRIES_MAX)?;
+    for (at, delta) in updates.into_iter().enumerate() {
+        live.apply(delta).map_err(|faults| ReplayFault::Refused { at, faults })?;
+    }
+    Ok(live.to_system())
 }

@@ -4,17 +4,19 @@ use std::cell::Cell;
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::draws::{below, uniform};
-use weir_solver::advanced::entries::{
+
+use super::{exact, grid};
+use crate::advanced::analysis::Analysis;
+use crate::advanced::draws::{below, uniform};
+use crate::advanced::entries::{
     Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryFault, EntryMethod, Inquiry, InquiryFault,
     InquiryOptions, Patience,
 };
-use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, Outcome, Step};
-use weir_solver::{MethodName, Options, gallery};
-
-use super::{exact, grid};
-use crate::support::{Dense, dense_solution, solve, system_of};
+use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
+use crate::cold::Engine;
+use crate::tests::support::{Dense, dense_solution, solve, system_of};
+use crate::types::outcome::Step;
+use crate::{MethodName, Options, gallery};
 
 fn options(accuracy: Accuracy) -> InquiryOptions {
     InquiryOptions {

@@ -2,11 +2,11 @@
 //! agree with an independent solution, and what it is not for is refused by type.
 
 use proptest::prelude::*;
-use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
-use weir_solver::preconditioner::amg::{AmgRefusal, Hierarchy, Symmetry};
-use weir_solver::{MethodName, Options, PreconditionerName, gallery};
 
-use crate::support::{Solved, dense_solution, residual_norm, solve, system_of};
+use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
+use crate::preconditioner::amg::{AmgRefusal, Hierarchy, Symmetry};
+use crate::tests::support::{Solved, dense_solution, residual_norm, solve, system_of};
+use crate::{MethodName, Options, PreconditionerName, gallery};
 
 const UNLIMITED: u64 = 1 << 34;
 

@@ -1,10 +1,9 @@
 //! Live systems of which nothing is proven: whatever method keeps them, each state says how far off it is.
 
-use weir_solver::{BoundKind, Change, MethodName, Options, Update};
-
-use super::live::{self, live_solve, rest};
+use super::live::live_solve;
 use super::{connect, largest};
-use crate::support::{Dense, Draws, dense_solution, system_of};
+use crate::tests::support::{Dense, Draws, dense_solution, system_of};
+use crate::{BoundKind, Change, MethodName, Options, Update};
 
 /// Springs, some of which push where others pull.
 fn structure(draws: &mut Draws, n: usize) -> Dense {
@@ -59,16 +58,16 @@ fn check(method: MethodName, is_symmetric: bool, seed: u64, (states, above): (&m
     let mut live = live_solve(&a, &b, options.clone());
     for turn in 0..8 {
         let delta = change(&mut draws, &mut a, &mut b, is_symmetric);
-        live::change(&mut live, delta);
-        rest(&mut live);
+        live.apply(&delta).unwrap();
+        live.settle();
         let what = format!("{method}, symmetric {is_symmetric}, seed {seed}, turn {turn}");
         let new = super::solve(system_of(&a, b.clone()), options.clone());
-        if !live.engine().is_settled() || !new.error_at_most.is_finite() {
+        if !live.is_settled() || !new.error_at_most.is_finite() {
             continue;
         }
         let bound = live.error_bound();
         assert_ne!(bound.kind, BoundKind::None, "{what}: a new solve says {:e}", new.error_at_most);
-        let x = live.engine().copy_x();
+        let x = live.copy_x();
         let Some(right) = dense_solution(&a, &b) else { continue };
         let off = x.iter().zip(&right).map(|(x, right)| (x - right).abs()).fold(0.0, f64::max);
         *states += 1;

@@ -3,44 +3,26 @@
 
 use std::time::Duration;
 
-use weir::runtime::clock::Clock;
-use weir::runtime::moment::Moment;
-use weir::runtime::stopwatch::{Stopwatch, WorkCost};
-use weir::session::solve::live::{Accepted, LiveSolve, Worked};
-use weir::session::solve::{CostVerdict, FinishedSetUp, SourcedDelta};
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, Outcome, Step};
-use weir_solver::{Change, Options, Update};
-
 use super::{assert_solved, connect, largest, solve};
-use crate::support::{Dense, Draws, system_of};
+use crate::advanced::analysis::Analysis;
+use crate::advanced::{Outcome, SolverExt, StepReport};
+use crate::cold::Engine;
+use crate::tests::support::{Dense, Draws, Live, system_of};
+use crate::types::outcome::Step;
+use crate::types::timer::StepTimer;
+use crate::{Change, Options, Update};
 
-/// Works until there is nothing left to do before the next change; how many set-ups that took.
-pub fn rest(live: &mut LiveSolve) -> usize {
-    let clock = Clock::system();
-    let mut stopwatch = Stopwatch::start(&clock, WorkCost::Measured);
+/// Works until the solver is idle, and counts the setups.
+fn set_ups_until_idle(live: &mut Live) -> usize {
+    let (solver, mut timer) = (&mut live.0, StepTimer::start(None));
+    solver.replan();
     let mut set_ups = 0;
-    for _ in 0..10_000 {
-        if live.plan_next().is_none() {
-            return set_ups;
-        }
-        match live.work(&mut stopwatch) {
-            Worked::Detached(job) => {
-                let made = Ok(Box::new(job.run()));
-                live.take_over(FinishedSetUp { made, took: Duration::from_micros(1) });
-                set_ups += 1;
-            }
-            Worked::Prepared { .. } => set_ups += 1,
-            _ => {}
-        }
+    while solver.next().is_some() {
+        let step = solver.advance(&mut timer);
+        assert!(!matches!(step, StepReport::Detached(_)), "small setups are not detached");
+        set_ups += usize::from(matches!(step, StepReport::Prepared { .. }));
     }
-    panic!("it never rests");
-}
-
-/// Works a change of nobody in particular in.
-pub fn change(live: &mut LiveSolve, delta: Update) -> CostVerdict {
-    let update = SourcedDelta::new(delta, None);
-    live.accept(update, Default::default(), &mut Accepted::default(), None, Moment::default())
+    set_ups
 }
 
 /// A grid that is switched and loaded.
@@ -135,33 +117,29 @@ struct Seen {
     badly_scaled: usize,
 }
 
-pub fn live_solve(a: &Dense, b: &[f64], options: Options) -> LiveSolve {
-    let system = system_of(a, b.to_vec());
-    let analysis = Analysis::of(&system);
-    let mut engine = Engine::new(system, analysis, None, options).unwrap();
-    while !matches!(engine.step(), Step::Finished(_)) {}
-    let mut live = LiveSolve::of(engine).unwrap();
-    rest(&mut live);
+pub fn live_solve(a: &Dense, b: &[f64], options: Options) -> Live {
+    let mut live = Live::solved(system_of(a, b.to_vec()), None, options);
+    live.settle();
     live
 }
 
 /// Holds the session against a new solve of the same system; how that ended.
-fn compare(live: &mut LiveSolve, a: &Dense, b: &[f64], what: &str) -> (bool, bool) {
+fn compare(live: &mut Live, a: &Dense, b: &[f64], what: &str) -> (bool, bool) {
     let new = solve(system_of(a, b.to_vec()), Options::default());
     let is_solved = matches!(new.outcome, Outcome::Converged { .. });
-    assert_eq!(live.engine().is_settled(), is_solved, "{what}, {:?}", new.outcome);
-    let known = |parts: &[weir_solver::Undetermined]| {
+    assert_eq!(live.is_settled(), is_solved, "{what}, {:?}", new.outcome);
+    let known = |parts: &[crate::Undetermined]| {
         let parts = parts.iter();
         let parts =
             parts.map(|part| (part.freedom, part.unknowns.clone(), (part.excess * 1e6).round()));
         parts.collect::<Vec<_>>()
     };
-    assert_eq!(known(live.engine().undetermined()), known(&new.undetermined), "{what}");
+    assert_eq!(known(live.undetermined()), known(&new.undetermined), "{what}");
     if is_solved {
         let bound = live.error_bound().absolute;
         assert!(bound.is_finite() || new.error_at_most.is_infinite(), "no bound: {what}");
         let bound = bound + new.error_at_most;
-        let x = live.engine().copy_x();
+        let x = live.copy_x();
         assert_solved(a, b, &x, 1e-8, what);
         let off = x.iter().zip(&new.x).map(|(x, new)| (x - new).abs()).fold(0.0, f64::max);
         assert!(off <= bound, "{off:e} above {bound:e}: {what}");
@@ -201,8 +179,8 @@ fn a_small_system_that_becomes_singular_is_noticed_although_x_still_fits() {
                     }
                 }
             }
-            change(&mut live, delta);
-            rest(&mut live);
+            live.apply(&delta).unwrap();
+            live.settle();
             let what = format!("seed {seed}, turn {turn}, A = {a:?}, b = {b:?}");
             singular += usize::from(!compare(&mut live, &a, &b, &what).1);
         }
@@ -226,8 +204,8 @@ fn a_residual_that_64_bits_cannot_have_is_not_asked_of_a_live_session_either() {
     b[2] += 0.5;
     let mut delta = Update::default();
     delta.edit_rhs(2, Change::Add(0.5), None);
-    change(&mut live, delta);
-    rest(&mut live);
+    live.apply(&delta).unwrap();
+    live.settle();
     compare(&mut live, &a, &b, "changed");
 }
 
@@ -237,10 +215,9 @@ fn check(seed: u64, seen: &mut Seen) {
     let mut live = live_solve(&grid.a, &grid.b, Options::default());
     for at in 0..8 {
         let delta = grid.change(&mut draws);
-        let verdict = change(&mut live, delta);
-        assert!(matches!(verdict, CostVerdict::Accepted { .. }), "{verdict:?}");
+        live.apply(&delta).unwrap();
         let what = format!("seed {seed}, change {at}, A = {:?}, b = {:?}", grid.a, grid.b);
-        rest(&mut live);
+        live.settle();
         let (is_solved, is_determined) = compare(&mut live, &grid.a, &grid.b, &what);
         seen.singular += usize::from(!is_determined);
         seen.unbalanced += usize::from(!is_solved);
@@ -263,11 +240,11 @@ fn a_factor_is_kept_for_as_long_as_only_b_changes() {
                 b[bus] += load;
                 delta.edit_rhs(bus, Change::Add(load), None);
             }
-            change(&mut live, delta);
-            let set_ups = rest(&mut live);
+            live.apply(&delta).unwrap();
+            let set_ups = set_ups_until_idle(&mut live);
             assert!(turn == 0 || set_ups == 0, "{set_ups} set-ups, ground {ground:e}");
-            assert!(live.engine().is_settled());
-            assert_solved(&a, &b, &live.engine().copy_x(), 1e-8, "a load has moved");
+            assert!(live.is_settled());
+            assert_solved(&a, &b, &live.copy_x(), 1e-8, "a load has moved");
         }
         a[0][0] -= ground;
     }

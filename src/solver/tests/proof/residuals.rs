@@ -2,9 +2,9 @@
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_solver::advanced::{LinearSystem, MatrixArrays, Replica};
 
 use super::exact::Exact;
+use crate::advanced::{LinearSystem, MatrixArrays, Replica};
 
 fn squares(values: impl IntoIterator<Item = Exact>) -> Exact {
     values.into_iter().fold(Exact::of(0.0), |sum, value| sum.minus(&value.times(&value))).abs()

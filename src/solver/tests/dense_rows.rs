@@ -1,10 +1,10 @@
 //! Sparse systems with a few dense rows or columns: solved quickly and in little memory, whoever is dense.
 
 use proptest::prelude::*;
-use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
-use weir_solver::{MethodName, Options};
 
-use crate::support::{Solved, solve};
+use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
+use crate::tests::support::{Solved, solve};
+use crate::{MethodName, Options};
 
 /// Entries by row and column; later ones add up with earlier ones.
 #[derive(Default)]

@@ -2,12 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, Outcome, Step};
-use weir_solver::{CancelToken, Options};
-
 use super::{connect, solve};
-use crate::support::{Dense, Draws, system_of};
+use crate::advanced::Outcome;
+use crate::advanced::analysis::Analysis;
+use crate::cold::Engine;
+use crate::tests::support::{Dense, Draws, system_of};
+use crate::types::outcome::Step;
+use crate::{CancelToken, Options};
 
 /// How many unknowns whole numbers of moderate size leave open.
 fn nullity(mut rows: Dense) -> usize {

@@ -1,9 +1,8 @@
 //! The set-ups of a first solve, made apart from it: without changes it comes to what it would have come to
 //! by itself, to the bit; with changes on the way a live engine takes it over and they are worked in.
 
-use weir_solver::advanced::{SetUp, SetUpJob};
-
 use super::*;
+use crate::advanced::{SetUp, SetUpJob};
 
 /// The methods with a set-up worth leaving for, on systems that they solve.
 fn cases() -> Vec<(&'static str, LinearSystem, Options)> {
@@ -80,7 +79,7 @@ fn changes_that_come_while_the_first_set_up_is_out_are_worked_in() {
         let mut model = Model::of(&system);
         let mut engine = opened(system, options);
         let job = SetUpJob::of_solve(&mut engine, 0).expect(what);
-        let mut live = LiveEngine::of(engine).unwrap();
+        let mut live = Live::of(engine);
         let mut draws = Draws::seeded(11);
         assert_eq!(live.set_up_out(), Some(EngineName::Iteration), "{what}");
         for _ in 0..30 {
@@ -94,7 +93,7 @@ fn changes_that_come_while_the_first_set_up_is_out_are_worked_in() {
         }
         let end = live.take_over(job.run()).end;
         assert!(matches!(end, LiveEnd::Prepared(_)), "{what}: {end:?}");
-        assert_eq!(settle(&mut live, &mut Governor::default()), None, "{what}");
+        assert_eq!(live.settle(), None, "{what}");
         check_settled(&mut live, &model, 1e-8, what);
     }
 }
@@ -110,7 +109,7 @@ fn a_first_set_up_that_is_lost_is_made_where_the_solve_is() {
     while !matches!(engine.step(), Step::Finished(_)) {
         assert!(!engine.can_detach());
     }
-    assert!(matches!(engine.outcome(), Some(weir_solver::advanced::Outcome::Converged { .. })));
+    assert!(matches!(engine.outcome(), Some(crate::advanced::Outcome::Converged { .. })));
 }
 
 /// What is home when the solve is told to begin anew was made for another method.
@@ -119,9 +118,9 @@ fn a_set_up_for_a_method_that_was_corrected_away_is_dropped() {
     let (_, system, options) = cases().swap_remove(2);
     let mut engine = opened(system, options);
     let made: SetUp = SetUpJob::of_solve(&mut engine, 0).unwrap().run();
-    let corrected = engine.correct(weir_solver::advanced::Correction::OtherMethod).unwrap();
+    let corrected = engine.correct(crate::advanced::Correction::OtherMethod).unwrap();
     assert!(engine.waits_for_set_up(), "it is still out");
     made.bring_home(&mut engine);
     assert!(solve_apart(&mut engine) > 0, "{} is set up for itself", corrected.method);
-    assert!(matches!(engine.outcome(), Some(weir_solver::advanced::Outcome::Converged { .. })));
+    assert!(matches!(engine.outcome(), Some(crate::advanced::Outcome::Converged { .. })));
 }

@@ -6,14 +6,11 @@ use std::path::Path;
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
-use weir_solver::advanced::LinearSystem;
-use weir_solver::direct::updatable::{
-    ChangeRefusal, PathEngine, PathLimits, PathPlan, PathRefusal,
-};
-use weir_solver::{CsrMatrix, gallery};
 
-use crate::support::{Dense, dense_solution, system_of};
+use crate::advanced::LinearSystem;
+use crate::direct::updatable::{ChangeRefusal, PathEngine, PathLimits, PathPlan, PathRefusal};
+use crate::tests::support::{Dense, dense_solution, grid, system_of};
+use crate::{CsrMatrix, gallery};
 
 const ROOMY: PathLimits = PathLimits { memory_bytes_max: 1 << 32, flops_max: 1e12 };
 
@@ -212,13 +209,7 @@ impl Changing {
 }
 
 fn pegase() -> LinearSystem {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/systems");
-    let open = |name: &str| {
-        std::io::BufReader::new(std::fs::File::open(folder.join(name)).expect("a shipped system"))
-    };
-    let read = read_matrix(open("case9241pegase.mtx"), ReadLimits::default()).unwrap();
-    let rhs = read_rhs(open("case9241pegase_b.mtx"), read.rows).unwrap();
-    LinearSystem::assemble(read.rows, read.cols, read.arrays, rhs).unwrap()
+    grid("case9241pegase")
 }
 
 /// Works `changes` random relative changes of stored entries in; those refused must not count.

@@ -3,11 +3,11 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use weir_solver::advanced::draws::{below, signed, uniform};
-use weir_solver::advanced::{LinearSystem, MatrixArrays, Rows};
-use weir_solver::bounds::{ErrorBound, SearchLimits, Witness, find};
 
 use super::exact::{self, Exact};
+use crate::advanced::draws::{below, signed, uniform};
+use crate::advanced::{LinearSystem, MatrixArrays, Rows};
+use crate::bounds::{ErrorBound, SearchLimits, Witness, find};
 
 /// A power of ten, mostly 1.
 fn scale(rng: &mut ChaCha8Rng) -> f64 {

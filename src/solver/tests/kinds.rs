@@ -6,12 +6,13 @@ mod bounds;
 mod live;
 mod mixed;
 
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, LinearSystem, MatrixArrays, Outcome, Step, StopReason};
-use weir_solver::{Freedom, MethodName, Options, PreconditionerName, Undetermined};
-
-use crate::proof::exact;
-use crate::support::{Dense, Draws, system_of};
+use crate::advanced::analysis::Analysis;
+use crate::advanced::{LinearSystem, MatrixArrays, Outcome, StopReason};
+use crate::cold::Engine;
+use crate::tests::proof::exact;
+use crate::tests::support::{Dense, Draws, system_of};
+use crate::types::outcome::Step;
+use crate::{Freedom, MethodName, Options, PreconditionerName, Undetermined};
 
 /// Of the largest entry of `x`. No solver whose results are 64-bit numbers is ten times closer, but by luck.
 const LAST_DIGIT: f64 = 4.0 * f64::EPSILON;

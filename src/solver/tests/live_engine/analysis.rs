@@ -1,22 +1,21 @@
 //! A matrix that has lost what the method relies on is analysed apart from the engine, which goes on: what
 //! changes meanwhile counts, and nobody works who has lost his ground.
 
-use weir_solver::advanced::SetUpJob;
-
 use super::*;
+use crate::advanced::SetUpJob;
 
-fn set(live: &mut LiveEngine, model: &mut Model, row: usize, col: usize, value: f64) {
+fn set(live: &mut Live, model: &mut Model, row: usize, col: usize, value: f64) {
     let mut delta = Update::default();
     model.set_entry(&mut delta, row, col, value);
     live.apply(&delta).expect("what the model holds is held");
 }
 
-fn is_offered(live: &LiveEngine) -> bool {
+fn is_offered(live: &Live) -> bool {
     live.offers().iter().any(|offer| offer.engine == EngineName::Iteration)
 }
 
 /// A grid whose method relies on symmetry, which is taken away, and the analysis that follows.
-fn grid_without_symmetry(method: MethodName) -> (LiveEngine, Model, SetUpJob) {
+fn grid_without_symmetry(method: MethodName) -> (Live, Model, SetUpJob) {
     let system = gallery::poisson_2d(12, 2).unwrap();
     let mut model = Model::of(&system);
     let mut live = of_method(system, method);

@@ -2,13 +2,13 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use weir_solver::advanced::draws::{below, signed, uniform};
-use weir_solver::advanced::{EngineName, LinearSystem, LiveEngine};
-use weir_solver::{BoundKind, Change, MethodName, Options, Update, gallery};
 
 use super::grid;
-use super::live::{live_by, settle};
-use crate::support::{Dense, dense_solution, solve, system_of};
+use super::live::live_by;
+use crate::advanced::draws::{below, signed, uniform};
+use crate::advanced::{EngineName, LinearSystem};
+use crate::tests::support::{Dense, Live, dense_solution, solve, system_of};
+use crate::{BoundKind, Change, MethodName, Options, Update, gallery};
 
 /// Indefinite, or not symmetric: with a diagonal of both signs and no dominance, but pivots to go by.
 fn drawn(rng: &mut ChaCha8Rng, is_symmetric: bool) -> Dense {
@@ -27,8 +27,8 @@ fn drawn(rng: &mut ChaCha8Rng, is_symmetric: bool) -> Dense {
 }
 
 /// With a factor, and an estimate that has come to its end.
-fn with_estimate(mut live: LiveEngine) -> Option<LiveEngine> {
-    settle(&mut live);
+fn with_estimate(mut live: Live) -> Option<Live> {
+    live.settle();
     for _ in 0..3 {
         live.work(EngineName::Path, u64::MAX);
     }
@@ -91,7 +91,7 @@ fn an_indefinite_grid_gets_an_estimate_that_is_not_idle() {
     live.apply(&delta).unwrap();
     let bound = live.error_bound();
     assert_eq!(bound.kind, BoundKind::Estimated);
-    settle(&mut live);
+    live.settle();
     let settled = live.copy_x();
     let error = before.iter().zip(&settled).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
     assert!(error <= bound.absolute, "{error:e} {bound:?}");

@@ -1,14 +1,15 @@
 //! Solves that go astray, and those that do not: what is seen of the residual that is kept, and that every
 //! correction leads to the solution.
 
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{
-    Corrected, Correction, Engine, FaultPlace, LinearSystem, LiveEnd, LiveEngine, MemoryFault,
-    Outcome, Step, StopReason,
+use crate::advanced::analysis::Analysis;
+use crate::advanced::{
+    Corrected, Correction, FaultPlace, LinearSystem, MemoryFault, Outcome, StopReason,
 };
-use weir_solver::{Change, MethodName, Options, PreconditionerName, Update, gallery};
-
-use crate::support::{grid, residual_norm};
+use crate::cold::Engine;
+use crate::live::report::LiveEnd;
+use crate::tests::support::{Live, grid, residual_norm};
+use crate::types::outcome::Step;
+use crate::{Change, MethodName, Options, PreconditionerName, Update, gallery};
 
 /// Beyond this a session is told that it drifts.
 const DRIFT: f64 = 0.1;
@@ -197,32 +198,17 @@ fn a_system_that_was_altered_is_not_corrected_but_called_so() {
     }
 }
 
-fn live(system: &LinearSystem) -> LiveEngine {
+fn live(system: &LinearSystem) -> Live {
     let mut engine = engine(system, Options::default()).unwrap();
     go_on(&mut engine, |_| false);
-    LiveEngine::of(engine).unwrap()
+    Live::of(engine)
 }
 
-/// By whoever offers to work, until settled.
-fn settle(live: &mut LiveEngine) {
-    for _ in 0..10_000 {
-        if live.is_settled() {
-            return;
-        }
-        if live.is_solved_anew() {
-            live.solve_anew(1 << 20);
-            continue;
-        }
-        let offers = live.offers();
-        let least = offers.iter().min_by_key(|offer| (offer.predicted + offer.set_up).nonzeros);
-        let engine = least.expect("somebody can work").engine;
-        let done = live.work(engine, 1 << 20);
-        assert!(!matches!(done.end, LiveEnd::Failed(_)), "{:?}", done.end);
-    }
-    panic!("not settled");
+fn settle(live: &mut Live) {
+    assert_eq!(live.settle(), None);
 }
 
-fn change(live: &mut LiveEngine, row: usize, by: f64) {
+fn change(live: &mut Live, row: usize, by: f64) {
     let mut delta = Update::default();
     delta.edit_rhs(row, Change::Add(by), None);
     live.apply(&delta).unwrap();

@@ -10,18 +10,18 @@ mod storm;
 
 use std::time::Duration;
 
-use weir::policy::planning::Governor;
-use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{
-    EditFault, Engine, EngineName, LinearSystem, LiveEnd, LiveEngine, LiveStop, Refusal,
-    SolvedAnew, Step,
+use crate::advanced::analysis::Analysis;
+use crate::advanced::{
+    EditFault, EngineName, LinearSystem, LiveStop, Refusal, SolverExt, StepReport, Timer, Work,
 };
-use weir_solver::{
+use crate::cold::Engine;
+use crate::live::engine::SolvedAnew;
+use crate::live::report::LiveEnd;
+use crate::tests::support::{Dense, Draws, Live, dense_solution, grid, system_of};
+use crate::types::outcome::Step;
+use crate::{
     BoundKind, Change, MethodName, Options, PreconditionerName, StatedBound, Update, gallery,
 };
-
-use crate::support::{Dense, Draws, dense_solution, system_of};
 
 /// Calls until an engine must have settled a small system.
 const CALLS_MAX: usize = 3_000;
@@ -84,51 +84,20 @@ impl Model {
     }
 }
 
-fn solved(system: LinearSystem, options: Options) -> LiveEngine {
-    let analysis = Analysis::of(&system);
-    let mut engine = Engine::new(system, analysis, None, options).expect("a method that fits");
-    while !matches!(engine.step(), Step::Finished(_)) {}
-    LiveEngine::of(engine).expect("numbers of ordinary size")
+fn solved(system: LinearSystem, options: Options) -> Live {
+    Live::solved(system, None, options)
 }
 
-fn of_method(system: LinearSystem, method: MethodName) -> LiveEngine {
+fn of_method(system: LinearSystem, method: MethodName) -> Live {
     solved(system, Options { method, ..Options::default() })
 }
 
 /// Solved by `hybrid` without the update tolerance, so that relaxation may work beside a factorization.
-fn relaxable(system: LinearSystem) -> LiveEngine {
+fn relaxable(system: LinearSystem) -> Live {
     solved(system, Options { update_tolerance: 0.0, ..Options::default() })
 }
 
-/// Works as the governor says, with a clock that charges a nanosecond an entry; returns why nobody
-/// could settle the system, if so.
-fn settle(live: &mut LiveEngine, governor: &mut Governor) -> Option<LiveStop> {
-    let mut last_stop = None;
-    for _ in 0..CALLS_MAX {
-        if live.is_solved_anew() {
-            match live.solve_anew(u64::MAX) {
-                SolvedAnew::Stopped(reason) => last_stop = Some(reason.into()),
-                SolvedAnew::Refused(refusal) => last_stop = Some(refusal.into()),
-                SolvedAnew::Advanced(_) | SolvedAnew::Prepared(_) | SolvedAnew::Settled(_) => {}
-            }
-            continue;
-        }
-        let Some(plan) = governor.choose(&live.offers()) else {
-            if !live.is_settled() && live.ask_for_new_solve() {
-                continue;
-            }
-            return if live.is_settled() { None } else { Some(last_stop.expect("a reason")) };
-        };
-        let done = live.work(plan.engine, plan.entries_max);
-        if let LiveEnd::Failed(stop) = &done.end {
-            last_stop = Some(stop.clone());
-        }
-        governor.learn(&plan, &done, Duration::from_nanos(done.work.nonzeros));
-    }
-    panic!("not settled after {CALLS_MAX} calls, residual {:e}", live.residual_norm());
-}
-
-fn settle_by(live: &mut LiveEngine, engine: EngineName, entries_max: u64) -> LiveEnd {
+fn settle_by(live: &mut Live, engine: EngineName, entries_max: u64) -> LiveEnd {
     for _ in 0..CALLS_MAX {
         match live.work(engine, entries_max).end {
             LiveEnd::Paused | LiveEnd::Prepared(_) => {}
@@ -139,7 +108,7 @@ fn settle_by(live: &mut LiveEngine, engine: EngineName, entries_max: u64) -> Liv
 }
 
 /// A settled state solves what the model holds, and its bounds are true.
-fn check_settled(live: &mut LiveEngine, model: &Model, tolerance: f64, what: &str) {
+fn check_settled(live: &mut Live, model: &Model, tolerance: f64, what: &str) {
     let x = live.copy_x();
     let (found, allowed) = (model.residual_norm(&x), tolerance * model.rhs_norm());
     assert!(found <= allowed * (1.0 + 1e-6), "{what}: {found:e} > {allowed:e}");
@@ -147,7 +116,7 @@ fn check_settled(live: &mut LiveEngine, model: &Model, tolerance: f64, what: &st
 }
 
 /// The bound that is proven covers the distance to what a dense solver finds.
-fn check_bound(live: &mut LiveEngine, model: &Model, what: &str) {
+fn check_bound(live: &mut Live, model: &Model, what: &str) {
     let stated = live.error_bound();
     if stated.kind != BoundKind::Proven {
         // What an estimate is worth is counted elsewhere.
@@ -216,14 +185,13 @@ fn thousands_of_mixed_changes_are_solved_or_end_by_type() {
         let system = dominant(20 + 4 * seed as usize, &mut draws);
         let mut model = Model::of(&system);
         let mut live = of_method(system, MethodName::Hybrid);
-        let mut governor = Governor::default();
         for step in 0..400 {
             let what = format!("seed {seed}, step {step}");
             let delta = mixed_delta(&mut draws, &mut model);
             live.apply(&delta).expect("what the model holds is held");
             // Also while the change waits.
             check_bound(&mut live, &model, &what);
-            match settle(&mut live, &mut governor) {
+            match live.settle() {
                 None => {
                     check_settled(&mut live, &model, 1e-8, &what);
                     settled += 1;
@@ -307,12 +275,11 @@ fn a_right_hand_side_that_vanishes_has_the_solution_zero_and_comes_back() {
     let system = dominant(30, &mut draws);
     let mut model = Model::of(&system);
     let mut live = of_method(system, MethodName::Hybrid);
-    let mut governor = Governor::default();
     let mut delta = Update::default();
     (0..30).for_each(|row| model.set_rhs(&mut delta, row, 0.0));
     live.apply(&delta).unwrap();
     assert!(!live.is_settled());
-    assert_eq!(settle(&mut live, &mut governor), None);
+    assert_eq!(live.settle(), None);
     assert_eq!((live.rhs_norm(), live.residual_threshold()), (0.0, 0.0));
     assert_eq!(live.copy_x(), vec![0.0; 30]);
     let exact = StatedBound { kind: BoundKind::Proven, absolute: 0.0, relative: Some(0.0) };
@@ -321,7 +288,7 @@ fn a_right_hand_side_that_vanishes_has_the_solution_zero_and_comes_back() {
     model.set_rhs(&mut delta, 4, 1e-3);
     live.apply(&delta).unwrap();
     assert!(!live.is_settled());
-    assert_eq!(settle(&mut live, &mut governor), None);
+    assert_eq!(live.settle(), None);
     check_settled(&mut live, &model, 1e-8, "after zero");
 }
 
@@ -331,7 +298,6 @@ fn a_state_that_was_settled_for_a_large_right_hand_side_is_not_for_a_small_one()
     let system = dominant(40, &mut draws);
     let mut model = Model::of(&system);
     let mut live = of_method(system, MethodName::Hybrid);
-    let mut governor = Governor::default();
     for factor in [1e3, 1e-6, 0.97, 1e5, 1e-3] {
         let mut delta = Update::default();
         for row in 0..40 {
@@ -341,7 +307,7 @@ fn a_state_that_was_settled_for_a_large_right_hand_side_is_not_for_a_small_one()
         live.apply(&delta).unwrap();
         let is_true = model.residual_norm(&live.copy_x()) <= 1e-8 * model.rhs_norm();
         assert!(is_true || !live.is_settled(), "{factor}");
-        assert_eq!(settle(&mut live, &mut governor), None);
+        assert_eq!(live.settle(), None);
         check_settled(&mut live, &model, 1e-8, "scaled");
     }
 }
@@ -396,17 +362,6 @@ fn a_method_that_was_asked_for_by_name_says_what_it_has_lost() {
     assert!(is_typed, "{end:?}");
 }
 
-/// A power grid of the repository.
-fn grid(name: &str) -> LinearSystem {
-    let read = |suffix: &str| {
-        let place = format!("{}/scenarios/systems/{name}{suffix}", env!("CARGO_MANIFEST_DIR"));
-        std::fs::read(place).expect("a file of the repository")
-    };
-    let read_in = read_matrix(&read(".mtx")[..], ReadLimits::default()).unwrap();
-    let rhs = read_rhs(&read("_b.mtx")[..], read_in.rows).unwrap();
-    LinearSystem::assemble(read_in.rows, read_in.cols, read_in.arrays, rhs).unwrap()
-}
-
 #[test]
 fn the_grid_of_9241_buses_is_kept_true_by_its_path() {
     check_indefinite_grid("case9241pegase", 300);
@@ -424,7 +379,6 @@ fn check_indefinite_grid(name: &str, steps: usize) {
     let system = grid(name);
     let n = system.order();
     let mut live = of_method(system, MethodName::Hybrid);
-    let mut governor = Governor::default();
     let mut draws = Draws::seeded(11);
     let (mut by_path, mut by_others) = (0, 0);
     for step in 0..steps {
@@ -446,14 +400,10 @@ fn check_indefinite_grid(name: &str, steps: usize) {
             }
         }
         live.apply(&delta).unwrap();
-        for _ in 0..20 {
-            let Some(plan) = governor.choose(&live.offers()) else { break };
-            let done = live.work(plan.engine, plan.entries_max);
-            match plan.engine {
-                EngineName::Path => by_path += 1,
-                EngineName::Relaxation | EngineName::Iteration => by_others += 1,
-            }
-            governor.learn(&plan, &done, Duration::from_nanos(done.work.nonzeros));
+        assert_eq!(live.settle(), None, "{name}, step {step}");
+        match live.0.take_drain().engine {
+            Some(EngineName::Path) => by_path += 1,
+            Some(EngineName::Relaxation | EngineName::Iteration) | None => by_others += 1,
         }
         let (found, threshold) = (live.measure(), live.residual_threshold());
         assert!(found <= threshold, "{name}, step {step}: {found:e} > {threshold:e}");
@@ -470,27 +420,15 @@ fn a_hub_that_blows_the_budget_of_a_push_falls_through() {
         .max_by_key(|&col| system.transposed().outer_view(col).map_or(0, |column| column.nnz()));
     let hub = hub.unwrap();
     let mut live = of_method(system, MethodName::Hybrid);
-    let mut governor = Governor::default();
-    while let Some(plan) = governor.choose(&live.offers()) {
-        let done = live.work(plan.engine, plan.entries_max);
-        governor.learn(&plan, &done, Duration::from_nanos(done.work.nonzeros));
-    }
+    assert_eq!(live.settle(), None);
     let mut spent = vec![];
     for step in 0..60 {
         let mut delta = Update::default();
         delta.edit_rhs(hub, Change::Add(if step % 2 == 0 { 1e-2 } else { -1e-2 }), None);
         live.apply(&delta).unwrap();
-        let mut entries = 0;
-        while let Some(plan) = governor.choose(&live.offers()) {
-            let done = live.work(plan.engine, plan.entries_max);
-            entries += done.work.nonzeros;
-            // Pushes wait for memory: ten times what a streamed entry takes.
-            let slowness = if plan.engine == EngineName::Relaxation { 10 } else { 1 };
-            governor.learn(&plan, &done, Duration::from_nanos(slowness * done.work.nonzeros));
-        }
-        assert!(live.is_settled(), "step {step}");
+        assert_eq!(live.settle(), None, "step {step}");
         assert!(live.measure() <= live.residual_threshold());
-        spent.push(entries);
+        spent.push(live.0.take_drain().touched_entries);
     }
     // What comes after is learnt from: no push is begun, but for a rare try.
     let late: u64 = spent[20..].iter().sum();
@@ -506,7 +444,6 @@ fn a_matrix_that_turns_singular_ends_by_type_and_is_solved_when_it_is_mended() {
         let mut model = Model::of(&system);
         let (third, fourth) = (model.a[3].clone(), model.a[4].clone());
         let mut live = of_method(system, MethodName::Hybrid);
-        let mut governor = Governor::default();
         // Two equal rows with different right-hand sides, then a row of zeros.
         for row in [third.clone(), vec![0.0; n]] {
             let mut delta = Update::default();
@@ -514,7 +451,7 @@ fn a_matrix_that_turns_singular_ends_by_type_and_is_solved_when_it_is_mended() {
             model.set_rhs(&mut delta, 3, 1.0);
             model.set_rhs(&mut delta, 4, -1.0);
             live.apply(&delta).unwrap();
-            let stop = settle(&mut live, &mut governor).expect("nothing solves it");
+            let stop = live.settle().expect("nothing solves it");
             assert!(!stop.to_string().is_empty() && live.offers().is_empty());
             assert!(live.copy_x().iter().all(|x| x.is_finite()));
             assert_eq!(live.error_bound().kind, BoundKind::None);
@@ -522,7 +459,7 @@ fn a_matrix_that_turns_singular_ends_by_type_and_is_solved_when_it_is_mended() {
         let mut delta = Update::default();
         (0..n).for_each(|col| model.set_entry(&mut delta, 4, col, fourth[col]));
         live.apply(&delta).unwrap();
-        assert_eq!(settle(&mut live, &mut governor), None, "n = {n}");
+        assert_eq!(live.settle(), None, "n = {n}");
         check_settled(&mut live, &model, 1e-8, "mended");
     }
 }
@@ -534,11 +471,10 @@ fn a_tolerance_below_rounding_settles_at_the_rounding_floor() {
     let mut model = Model::of(&system);
     let options = Options { tolerance: 1e-17, ..Options::default() };
     let mut live = solved(system, options);
-    let mut governor = Governor::default();
     let mut delta = Update::default();
     model.set_rhs(&mut delta, 7, 0.25);
     live.apply(&delta).unwrap();
-    assert_eq!(settle(&mut live, &mut governor), None);
+    assert_eq!(live.settle(), None);
     assert!(live.accuracy().rounding_limited && live.offers().is_empty());
     assert!(live.measure() <= 1e-13 * live.rhs_norm(), "what can be reached is reached");
     check_bound(&mut live, &model, "at the limit");
@@ -633,10 +569,9 @@ fn a_live_engine_takes_over_a_solve_that_is_still_iterating() {
         let options = Options { method, ..Options::default() };
         let mut engine = Engine::new(system.clone(), analysis, None, options).unwrap();
         (0..steps).for_each(|_| drop(engine.step()));
-        let mut live = LiveEngine::of(engine).unwrap();
-        let mut governor = Governor::default();
+        let mut live = Live::of(engine);
         assert!(!live.is_settled(), "{method}");
-        assert_eq!(settle(&mut live, &mut governor), None, "{method}");
+        assert_eq!(live.settle(), None, "{method}");
         check_settled(&mut live, &model, 1e-8, method.as_str());
     }
 }

@@ -2,14 +2,14 @@
 
 use MethodName::{Bicgstab, Cg, Direct, GaussSeidel, Gmres, Hybrid, Jacobi};
 use proptest::prelude::*;
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{
-    Engine, LinearSystem, MatrixArrays, Outcome, Refusal, Step, StopReason,
-};
-use weir_solver::{CancelToken, MethodName, Options, PreconditionerName, Sweep, gallery};
 
-use crate::proof::exact;
-use crate::support::{Dense, dense_solution, residual_norm, solve, system_of};
+use crate::advanced::analysis::Analysis;
+use crate::advanced::{LinearSystem, MatrixArrays, Outcome, Refusal, StopReason};
+use crate::cold::Engine;
+use crate::tests::proof::exact;
+use crate::tests::support::{Dense, dense_solution, residual_norm, solve, system_of};
+use crate::types::outcome::Step;
+use crate::{CancelToken, MethodName, Options, PreconditionerName, Sweep, gallery};
 
 fn with(method: MethodName) -> Options {
     Options { method, ..Default::default() }

@@ -6,11 +6,13 @@ use std::sync::atomic::AtomicBool;
 
 use MethodName::{Bicgstab, Cg, Gmres, Hybrid};
 use proptest::prelude::*;
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Engine, LinearSystem, Outcome, Refusal, Step, StopReason};
-use weir_solver::{MethodName, Options, PreconditionerName, gallery};
 
-use crate::support::{Dense, Solved, dense_solution, residual_norm, solve, system_of};
+use crate::advanced::analysis::Analysis;
+use crate::advanced::{LinearSystem, Outcome, Refusal, StopReason};
+use crate::cold::Engine;
+use crate::tests::support::{Dense, Solved, dense_solution, residual_norm, solve, system_of};
+use crate::types::outcome::Step;
+use crate::{MethodName, Options, PreconditionerName, gallery};
 
 fn multigrid(method: MethodName) -> Options {
     Options { method, preconditioner: Some(PreconditionerName::Amg), ..Default::default() }
@@ -220,11 +222,8 @@ fn hybrid_builds_no_multigrid_where_coarsening_fills_in() {
             }
         }
     }
-    let arrays = weir_solver::advanced::MatrixArrays::Coordinates {
-        row_indices: rows,
-        col_indices: cols,
-        values,
-    };
+    let arrays =
+        crate::advanced::MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values };
     let system = LinearSystem::assemble(n, n, arrays, noise(n)).unwrap();
     let solved = judged(&system, Options::default()).unwrap();
     assert_eq!(code(&solved), "converged");

@@ -3,58 +3,42 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use weir::policy::planning::Governor;
-use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::draws::{below, signed, uniform};
-use weir_solver::advanced::entries::{
-    Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, InquiryOptions, Patience,
-};
-use weir_solver::advanced::{Engine, EngineName, LinearSystem, LiveEngine, Step};
-use weir_solver::live::PUSH_ENTRIES_MAX;
-use weir_solver::{Change, MethodName, Options, Update, gallery};
 
 use super::{exact, grid};
-use crate::support::{solve, system_of};
+use crate::advanced::analysis::Analysis;
+use crate::advanced::draws::{below, signed, uniform};
+use crate::advanced::entries::{
+    Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, InquiryOptions, Patience,
+};
+use crate::advanced::{EngineName, LinearSystem};
+use crate::cold::Engine;
+use crate::live::engine::PUSH_ENTRIES_MAX;
+use crate::tests::support::{Live, solve, system_of};
+use crate::types::outcome::Step;
+use crate::{Change, MethodName, Options, Update, gallery};
 
 fn options(accuracy: Accuracy) -> InquiryOptions {
     InquiryOptions { accuracy, failure: 0.0, seed: 1, entries_max: 1 << 32, memory_bytes_max: 0 }
 }
 
 /// A live engine of a system that has been solved to a part of its digits.
-fn live(system: LinearSystem, tolerance: f64) -> LiveEngine {
-    let analysis = Analysis::of(&system);
-    let options = Options { tolerance, ..Options::default() };
-    let mut engine = Engine::new(system, analysis, None, options).unwrap();
-    while !matches!(engine.step(), Step::Finished(_)) {}
-    LiveEngine::of(engine).unwrap()
+fn live(system: LinearSystem, tolerance: f64) -> Live {
+    Live::solved(system, None, Options { tolerance, ..Options::default() })
 }
 
 /// The same by a method, to 1e-10.
-pub fn live_by(system: LinearSystem, method: MethodName) -> LiveEngine {
-    let analysis = Analysis::of(&system);
-    let options = Options { method, tolerance: 1e-10, ..Options::default() };
-    let mut engine = Engine::new(system, analysis, None, options).unwrap();
-    while !matches!(engine.step(), Step::Finished(_)) {}
-    LiveEngine::of(engine).unwrap()
+pub fn live_by(system: LinearSystem, method: MethodName) -> Live {
+    Live::solved(system, None, Options { method, tolerance: 1e-10, ..Options::default() })
 }
 
-/// Works until nothing is left to do, set-ups included.
-pub fn settle(live: &mut LiveEngine) {
-    let governor = Governor::default();
-    for _ in 0..1_000 {
-        let Some(plan) = governor.choose(&live.offers()) else { return };
-        live.work(plan.engine, plan.entries_max);
-    }
-}
-
-fn ask(live: &mut LiveEngine, entries: &[usize], options: InquiryOptions) -> Vec<EntryAnswer> {
+fn ask(live: &mut Live, entries: &[usize], options: InquiryOptions) -> Vec<EntryAnswer> {
     let mut inquiry = live.inquire(options, Patience::ENDLESS);
     let left = |at| entries.len() - at;
     entries.iter().enumerate().map(|(at, &i)| inquiry.answer(i, left(at)).unwrap()).collect()
 }
 
 /// The system as it stands, without rounding.
-fn exactly(live: &LiveEngine) -> Option<Vec<exact::Exact>> {
+fn exactly(live: &Live) -> Option<Vec<exact::Exact>> {
     let n = live.order();
     let mut dense = vec![0.0; n * n];
     for row in 0..n {
@@ -110,7 +94,7 @@ fn the_bound_of_an_entry_holds_while_changes_wait() {
         for _ in 0..8 {
             live.apply(&change(&mut rng, n)).unwrap();
             if below(&mut rng, 3) == 0 {
-                settle(&mut live);
+                live.settle();
             }
             let Some(x) = exactly(&live) else { break };
             let accuracy = Accuracy::Absolute(10f64.powi(-(below(&mut rng, 15) as i32)));
@@ -152,7 +136,7 @@ fn pushes_read_the_neighbourhood_of_an_entry_and_no_more() {
 
 /// One small change of `b` after the other moves nothing but makes sweeps; the tolerance stays, so the
 /// truth is found by relaxing far below it.
-fn settle_to(live: &mut LiveEngine, part: f64) {
+fn settle_to(live: &mut Live, part: f64) {
     let n = live.order();
     let mut x = live.copy_x();
     for _ in 0..200 {
@@ -170,11 +154,7 @@ fn settle_to(live: &mut LiveEngine, part: f64) {
     }
     // As a guess of a fresh solve, which ends at once.
     let system = live.live().to_system();
-    let analysis = Analysis::of(&system);
-    let options = Options { tolerance: 1e-8, ..Options::default() };
-    let mut engine = Engine::new(system, analysis, Some(x), options).unwrap();
-    while !matches!(engine.step(), Step::Finished(_)) {}
-    *live = LiveEngine::of(engine).unwrap();
+    *live = Live::solved(system, Some(x), Options::default());
 }
 
 #[test]
@@ -189,7 +169,7 @@ fn an_entry_of_a_grid_with_a_factor_is_exact_up_to_rounding() {
         let mut delta = Update::default();
         delta.edit_rhs(3, Change::Add(2.0), None);
         live.apply(&delta).unwrap();
-        settle(&mut live);
+        live.settle();
         if let Some(plan) = live.offers().into_iter().find(|offer| offer.engine == EngineName::Path)
         {
             live.work(plan.engine, u64::MAX);
@@ -217,7 +197,7 @@ fn an_entry_of_a_grid_with_a_factor_is_exact_up_to_rounding() {
 }
 
 /// Solved directly and to the last digit.
-fn refined(live: &LiveEngine) -> Vec<f64> {
+fn refined(live: &Live) -> Vec<f64> {
     let system = live.live().to_system();
     let options = Options { method: MethodName::Direct, tolerance: 1e-12, ..Options::default() };
     solve(system, None, options).unwrap().x

@@ -1,13 +1,13 @@
 //! What the analysis says, against the definitions written out on dense matrices, and on real grids.
 
 use proptest::prelude::*;
-use weir_solver::advanced::analysis::{
+
+use crate::advanced::analysis::{
     Analysis, Definiteness, DominanceKind, SYMMETRY_ROUNDING, StructuralRank, Verdict,
 };
-use weir_solver::advanced::{LinearSystem, MatrixArrays, Outcome};
-use weir_solver::{MethodName, Options};
-
-use crate::support::{grid, solve, system_of};
+use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
+use crate::tests::support::{grid, solve, system_of};
+use crate::{MethodName, Options};
 
 type Dense = Vec<Vec<f64>>;
 
@@ -320,7 +320,7 @@ proptest! {
         prop_assert_eq!(found.signs.positive_off_diagonals, turned.signs.positive_off_diagonals);
         prop_assert_eq!(found.signs.first_positive, stored.iter()
             .find(|(row, col, value)| row != col && *value > 0.0)
-            .map(|&(row, col, value)| weir_solver::advanced::analysis::Entry { row: row as usize, col: col as usize, value }));
+            .map(|&(row, col, value)| crate::advanced::analysis::Entry { row: row as usize, col: col as usize, value }));
     }
 }
 

@@ -6,9 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use weir_solver::advanced::{DeltaMember, EditFault, LinearSystem, LiveSystem, MatrixArrays};
-use weir_solver::live::{Ground, LiveFault, RelaxationEnd, RelaxationProof, RelaxationRefusal};
-use weir_solver::{Change, Update, gallery};
+
+use crate::advanced::{DeltaMember, EditFault, LinearSystem, MatrixArrays};
+use crate::live::relax::relaxation_proof::{Ground, RelaxationProof, RelaxationRefusal};
+use crate::live::report::RelaxationEnd;
+use crate::live::system::{LiveFault, LiveSystem};
+use crate::{Change, Update, gallery};
 
 const NO_LIMIT: u64 = u64::MAX;
 

@@ -2,17 +2,17 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use weir_solver::advanced::draws::{below, signed, uniform};
-use weir_solver::advanced::entries::{
+
+use super::exact;
+use crate::advanced::draws::{below, signed, uniform};
+use crate::advanced::entries::{
     Accuracy, EntryEnd, EntryEstimate, EntryFault, EntryQuery, Known, Patience, PushSpace, Stored,
     bidirectional, push,
 };
-use weir_solver::advanced::{LinearSystem, MatrixArrays};
-use weir_solver::bounds::{ErrorBound, SearchLimits, Witness, find};
-use weir_solver::{Options, gallery};
-
-use super::exact;
-use crate::support::solve;
+use crate::advanced::{LinearSystem, MatrixArrays};
+use crate::bounds::{ErrorBound, SearchLimits, Witness, find};
+use crate::tests::support::solve;
+use crate::{Options, gallery};
 
 struct Prepared {
     system: LinearSystem,

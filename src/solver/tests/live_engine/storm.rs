@@ -23,7 +23,7 @@ impl History {
         self.b.len() - 1
     }
 
-    fn change_rhs(&mut self, live: &mut LiveEngine, row: usize, added: f64) {
+    fn change_rhs(&mut self, live: &mut Live, row: usize, added: f64) {
         let mut b = self.b[self.last()].clone();
         b[row] += added;
         let mut delta = Update::default();
@@ -33,7 +33,7 @@ impl History {
         self.b.push(b);
     }
 
-    fn change_entries(&mut self, live: &mut LiveEngine, places: &[(usize, usize, f64)]) {
+    fn change_entries(&mut self, live: &mut Live, places: &[(usize, usize, f64)]) {
         let mut a = Dense::clone(&self.a[self.last()]);
         let mut delta = Update::default();
         for &(row, col, value) in places {
@@ -53,7 +53,7 @@ impl History {
     }
 
     /// The version that the state is said to solve; that it does is checked.
-    fn settled(&self, live: &LiveEngine) -> Option<u64> {
+    fn settled(&self, live: &Live) -> Option<u64> {
         let settlement = live.settlement()?;
         let (norm, rhs_norm) = self.residual_norm(settlement.version, &live.copy_x());
         let version = settlement.version;
@@ -69,10 +69,10 @@ impl History {
 /// Lets the method work an iteration at a time while changes come with each; the versions that were
 /// solved, the present one never among them.
 fn storm(
-    live: &mut LiveEngine,
+    live: &mut Live,
     history: &mut History,
     rounds: usize,
-    mut change: impl FnMut(&mut LiveEngine, &mut History, usize),
+    mut change: impl FnMut(&mut Live, &mut History, usize),
 ) -> Vec<u64> {
     let mut solved = vec![];
     for round in 0..rounds {
@@ -94,7 +94,7 @@ fn in_flight(
     system: LinearSystem,
     method: MethodName,
     preconditioner: PreconditionerName,
-) -> (LiveEngine, History) {
+) -> (Live, History) {
     let history = History::of(&system);
     let preconditioner = Some(preconditioner);
     let options = Options { method, preconditioner, tolerance: TOLERANCE, ..Options::default() };

@@ -8,9 +8,8 @@ mod live;
 mod residuals;
 mod storm;
 
-use weir_solver::bounds::{SearchLimits, WitnessFault, find};
-
-use crate::support::grid;
+use crate::bounds::{SearchLimits, WitnessFault, find};
+use crate::tests::support::grid;
 
 #[test]
 fn the_grid_of_9241_buses_is_refuted_as_an_h_matrix() {

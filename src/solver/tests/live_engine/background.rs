@@ -1,13 +1,12 @@
 //! Set-ups that are made apart from their engine while costs change: whatever has changed by the time they
 //! come home, what is settled solves the system as it stands, and no bound is violated.
 
-use weir_solver::CancelToken;
-use weir_solver::advanced::{SetUp, SetUpJob};
-
 use super::*;
+use crate::CancelToken;
+use crate::advanced::{SetUp, SetUpJob};
 
 /// Changes `count` entries of `A` that are stored and as many of `b`, without taking away dominance.
-fn change_values(live: &mut LiveEngine, model: &mut Model, draws: &mut Draws, count: usize) {
+fn change_values(live: &mut Live, model: &mut Model, draws: &mut Draws, count: usize) {
     let n = model.b.len();
     for _ in 0..count {
         let mut delta = Update::default();
@@ -20,84 +19,65 @@ fn change_values(live: &mut LiveEngine, model: &mut Model, draws: &mut Draws, co
     }
 }
 
-fn made(live: &mut LiveEngine, engine: EngineName) -> SetUp {
+fn made(live: &mut Live, engine: EngineName) -> SetUp {
     live.detach(engine).unwrap_or_else(|| panic!("{engine} has a set-up")).run()
 }
 
 /// Takes over what was made, which must be of use.
-fn take_over(live: &mut LiveEngine, set_up: SetUp) -> String {
+fn take_over(live: &mut Live, set_up: SetUp) -> String {
     match live.take_over(set_up).end {
         LiveEnd::Prepared(preparation) => preparation.description,
         end => panic!("{end:?}"),
     }
 }
 
-/// As the governor says, but every set-up that can leaves, and stays away for some calls; whoever can
-/// work does meanwhile.
+/// A machine so slow that every setup is worth detaching.
+struct Slow;
+
+impl Timer for Slow {
+    fn lap(&mut self, work: Work) -> Duration {
+        Duration::from_micros(100 * work.nonzeros)
+    }
+}
+
+/// Runs the solver like a server whose background setups complete a random number of steps later.
 struct Session {
-    live: LiveEngine,
-    governor: Governor,
-    out: Option<(SetUpJob, usize)>,
+    live: Live,
+    out: Option<(Box<SetUpJob>, usize)>,
     taken_over: usize,
-    /// Calls of an engine while a set-up was out.
+    /// Pieces of work that were done while a setup was running.
     worked_meanwhile: usize,
 }
 
 impl Session {
-    fn call(&mut self, draws: &mut Draws) -> Option<LiveStop> {
-        if let Some((_, calls_left)) = &mut self.out {
-            *calls_left = calls_left.saturating_sub(1);
-            if *calls_left == 0
-                && let Some(stop) = self.come_home()
-            {
-                return Some(stop);
-            }
-        }
-        let Some(plan) = self.governor.choose(&self.live.offers()) else {
-            return self.come_home();
-        };
-        let offers = self.live.offers();
-        let chosen = offers.iter().find(|offer| offer.engine == plan.engine).unwrap();
-        if chosen.set_up.nonzeros > 0
-            && let Some(job) = self.live.detach(plan.engine)
-        {
-            assert!(job.version() <= self.live.version());
-            assert!(self.live.detach(plan.engine).is_none(), "one at a time");
-            self.out = Some((job, 1 + draws.below(6)));
-            return None;
-        }
-        self.worked_meanwhile += usize::from(self.out.is_some());
-        let done = self.live.work(plan.engine, plan.entries_max);
-        self.governor.learn(&plan, &done, Duration::from_nanos(done.work.nonzeros));
-        match done.end {
-            LiveEnd::Failed(stop) => Some(stop),
-            LiveEnd::Settled | LiveEnd::Paused | LiveEnd::Prepared(_) => None,
+    fn step(&mut self, draws: &mut Draws) {
+        let solver = &mut self.live.0;
+        solver.replan();
+        let is_waiting = solver.next().is_none();
+        if let Some((job, _)) = self.out.take_if(|(_, steps_left)| *steps_left == 0 || is_waiting) {
+            let set_up = job.run();
+            let took = Slow.lap(set_up.work());
+            solver.take_over(Ok(set_up), took, &mut Slow);
+            self.taken_over += 1;
+        } else if let StepReport::Detached(job) = solver.advance(&mut Slow) {
+            assert!(self.out.replace((job, 1 + draws.below(6))).is_none(), "one at a time");
+        } else if let Some((_, steps_left)) = &mut self.out {
+            *steps_left -= 1;
+            self.worked_meanwhile += 1;
         }
     }
 
-    fn come_home(&mut self) -> Option<LiveStop> {
-        let (job, _) = self.out.take()?;
-        self.taken_over += 1;
-        match self.live.take_over(job.run()).end {
-            LiveEnd::Failed(stop) => Some(stop),
-            LiveEnd::Settled | LiveEnd::Paused | LiveEnd::Prepared(_) => None,
-        }
-    }
-
-    fn settle(&mut self, draws: &mut Draws) -> Option<LiveStop> {
-        let mut last_stop = None;
+    fn settle(&mut self, draws: &mut Draws) -> Option<crate::Error> {
         for _ in 0..CALLS_MAX {
             if self.live.is_settled() {
                 return None;
             }
-            let is_out = self.out.is_some();
-            last_stop = self.call(draws).or(last_stop);
-            let has_set_ups = is_out || self.out.is_some();
-            if !self.live.is_settled() && !has_set_ups && self.live.offers().is_empty() {
-                return last_stop;
+            if let Some(error) = self.live.0.error() {
+                return Some(error);
             }
+            self.step(draws);
         }
-        panic!("not settled after {CALLS_MAX} calls");
+        panic!("not settled after {CALLS_MAX} steps");
     }
 }
 
@@ -109,8 +89,7 @@ fn thousands_of_mixed_changes_meet_set_ups_that_come_home_late() {
         let system = dominant(20 + 2 * (seed - 20) as usize, &mut draws);
         let mut model = Model::of(&system);
         let live = of_method(system, MethodName::Hybrid);
-        let governor = Governor::default();
-        let mut session = Session { live, governor, out: None, taken_over: 0, worked_meanwhile: 0 };
+        let mut session = Session { live, out: None, taken_over: 0, worked_meanwhile: 0 };
         for step in 0..400 {
             let what = format!("seed {seed}, step {step}");
             let delta = mixed_delta(&mut draws, &mut model);
@@ -118,7 +97,7 @@ fn thousands_of_mixed_changes_meet_set_ups_that_come_home_late() {
             check_bound(&mut session.live, &model, &what);
             // Some changes come before the last one is worked in.
             if draws.below(3) == 0 {
-                session.call(&mut draws);
+                session.step(&mut draws);
                 check_bound(&mut session.live, &model, &what);
                 continue;
             }
@@ -196,9 +175,8 @@ fn a_storm_that_outruns_every_factor_pays_for_few() {
     let most = 4 + changes / 1_024;
     // Each attempt is a plan and a factor.
     assert!((2..=2 * most).contains(&attempts), "{attempts}, at most {most} were to be made");
-    let mut governor = Governor::default();
     change_values(&mut live, &mut model, &mut draws, 1);
-    assert_eq!(settle(&mut live, &mut governor), None);
+    assert_eq!(live.settle(), None);
     check_settled(&mut live, &model, 1e-8, "after the storm");
 }
 
@@ -269,9 +247,9 @@ fn a_witness_that_comes_home_is_one_of_the_matrix_as_it_is() {
 }
 
 /// Taken over before its first step, so that nothing is set up.
-fn unprepared(system: LinearSystem, options: Options) -> LiveEngine {
+fn unprepared(system: LinearSystem, options: Options) -> Live {
     let analysis = Analysis::of(&system);
-    LiveEngine::of(Engine::new(system, analysis, None, options).unwrap()).unwrap()
+    Live::of(Engine::new(system, analysis, None, options).unwrap())
 }
 
 #[test]
@@ -350,7 +328,7 @@ fn a_stale_factor_is_renewed_when_going_on_would_take_longer() {
     check_settled(&mut live, &model, 1e-8, "with a fresh factor");
 }
 
-fn take_over_all(live: &mut LiveEngine) {
+fn take_over_all(live: &mut Live) {
     while let Some(job) = live.detach(EngineName::Iteration) {
         take_over(live, job.run());
     }
@@ -367,8 +345,7 @@ fn a_set_up_that_is_lost_costs_nothing_but_itself() {
         change_values(&mut live, &mut model, &mut draws, 3);
         live.lose("its worker failed");
         assert!(live.detach(engine).is_none(), "{engine} waits for changes");
-        let mut governor = Governor::default();
-        assert_eq!(settle(&mut live, &mut governor), None, "{engine}");
+        assert_eq!(live.settle(), None, "{engine}");
         check_settled(&mut live, &model, 1e-8, engine.as_str());
     }
 }

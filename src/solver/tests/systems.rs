@@ -1,7 +1,8 @@
 //! Systems in: every form of the same matrix gives the same system, and every kind of damage is named.
 
 use proptest::prelude::*;
-use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemFault, SystemMember as M};
+
+use crate::advanced::{LinearSystem, MatrixArrays, SystemFault, SystemMember as M};
 
 /// A matrix as entries without duplicates, sorted by row and column.
 #[derive(Debug, Clone)]

@@ -1,0 +1,101 @@
+//! Seeded random numbers and dense reference computations. The tests of the server include this file too.
+
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::SeedableRng;
+use weir_solver::advanced::{LinearSystem, MatrixArrays, draws};
+
+/// Draws of a test, all of them from its seed.
+pub struct Draws(ChaCha8Rng);
+
+impl Draws {
+    pub fn seeded(seed: u64) -> Self {
+        Self(ChaCha8Rng::seed_from_u64(seed))
+    }
+
+    pub fn below(&mut self, count: usize) -> usize {
+        draws::below(&mut self.0, count)
+    }
+
+    /// Uniform in [−1, 1).
+    pub fn number(&mut self) -> f64 {
+        draws::signed(&mut self.0)
+    }
+
+    /// A multiple of an eighth from 1/8 to 8: binary holds it, and sums of some, exactly.
+    pub fn eighths(&mut self) -> f64 {
+        (1 + self.below(64)) as f64 / 8.0
+    }
+
+    /// A whole number from `-most` to `most`.
+    pub fn whole(&mut self, most: usize) -> f64 {
+        self.below(2 * most + 1) as f64 - most as f64
+    }
+}
+
+/// A dense matrix, row by row.
+pub type Dense = Vec<Vec<f64>>;
+
+/// The system of a dense matrix, stored without its zeros.
+pub fn system_of(dense: &Dense, rhs: Vec<f64>) -> LinearSystem {
+    let n = dense.len();
+    let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
+    for (row, entries) in dense.iter().enumerate() {
+        for (col, &value) in entries.iter().enumerate() {
+            if value != 0.0 {
+                row_indices.push(row as u32);
+                col_indices.push(col as u32);
+                values.push(value);
+            }
+        }
+    }
+    let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
+    LinearSystem::assemble(n, n, arrays, rhs).expect("the test's system is well formed")
+}
+
+/// The matrix of a system, with its zeros.
+pub fn dense_of(system: &LinearSystem) -> Dense {
+    let order = system.order();
+    let mut dense = vec![vec![0.0; order]; order];
+    for (row, entries) in dense.iter_mut().enumerate() {
+        let (cols, values) = system.rows().row(row);
+        cols.iter().zip(values).for_each(|(&col, &value)| entries[col as usize] = value);
+    }
+    dense
+}
+
+/// Solves `A x = b` by Gaussian elimination with partial pivoting, none when a pivot is zero.
+/// Shares no code with the methods it judges.
+pub fn dense_solution(dense: &Dense, rhs: &[f64]) -> Option<Vec<f64>> {
+    let n = rhs.len();
+    let mut rows: Vec<Vec<f64>> =
+        dense.iter().zip(rhs).map(|(row, b)| row.iter().copied().chain([*b]).collect()).collect();
+    for k in 0..n {
+        let pivot = (k..n).max_by(|&i, &j| rows[i][k].abs().total_cmp(&rows[j][k].abs()))?;
+        rows.swap(k, pivot);
+        if rows[k][k] == 0.0 {
+            return None;
+        }
+        for i in k + 1..n {
+            let factor = rows[i][k] / rows[k][k];
+            let pivot_row = rows[k].clone();
+            for (entry, pivot) in rows[i][k..].iter_mut().zip(&pivot_row[k..]) {
+                *entry -= factor * pivot;
+            }
+        }
+    }
+    let mut x = vec![0.0; n];
+    for k in (0..n).rev() {
+        let known: f64 = (k + 1..n).map(|j| rows[k][j] * x[j]).sum();
+        x[k] = (rows[k][n] - known) / rows[k][k];
+    }
+    Some(x)
+}
+
+/// `‖b − A x‖₂`, entry by entry from the assembled system.
+pub fn residual_norm(system: &LinearSystem, x: &[f64]) -> f64 {
+    let squares = system.matrix().outer_iterator().zip(system.rhs()).map(|(row, b)| {
+        let product: f64 = row.iter().map(|(col, value)| value * x[col]).sum();
+        (b - product).powi(2)
+    });
+    squares.sum::<f64>().sqrt()
+}
