@@ -10,10 +10,10 @@
 //! cargo bench --bench entries -- storm         eight times a million changes: no bound may fail
 //! ```
 
-#[path = "../tests/it/proof/exact.rs"]
+#[path = "../src/solver/tests/proof/exact.rs"]
 mod exact;
 mod harness;
-#[path = "../tests/it/proof/storm.rs"]
+#[path = "../src/solver/tests/proof/storm.rs"]
 mod storm;
 
 use std::time::Duration;

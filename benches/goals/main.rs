@@ -12,11 +12,11 @@
 //! second half of the rounds (the governor learns in the first), peers by their mean. On G10, G11 the
 //! peer is our own Gauss–Seidel to the same certificate, on G14 a triad of as many bytes.
 
-#[path = "../../tests/it/proof/exact.rs"]
+#[path = "../../src/solver/tests/proof/exact.rs"]
 mod exact;
 #[path = "../harness/mod.rs"]
 mod harness;
-#[path = "../../tests/it/proof/storm.rs"]
+#[path = "../../src/solver/tests/proof/storm.rs"]
 mod storm;
 
 mod cold;

@@ -63,6 +63,14 @@ pub enum ErrorKind {
     Internal,
 }
 
+impl StopReason {
+    /// Returns the code of the corresponding [`ErrorKind`].
+    #[cfg(test)]
+    pub(crate) fn code(&self) -> &'static str {
+        ErrorKind::of_stop(self).code()
+    }
+}
+
 impl ErrorKind {
     /// Returns a stable code, such as `max_iterations`. A solve that stops has the same code on the server and in the
     /// CLI. [`Inconsistent`](Self::Inconsistent) and [`Singular`](Self::Singular) share the code `singular`.

@@ -18,11 +18,14 @@ pub use solver_ext::SolverExt;
 
 pub use crate::bounds::replica::{Replica, ResidualBounds};
 pub use crate::cold::Selection;
+pub use crate::direct::updatable::PathRefusal;
 pub use crate::error::Diagnosis;
 pub use crate::live::engine::{SetUp, SetUpJob};
-pub use crate::live::report::{EngineName, LiveRefusal, LiveStop, Settlement};
+pub use crate::live::report::{
+    EngineName, LiveRefusal, LiveStop, RelaxationEnd, RelaxationFailure, Settlement,
+};
 pub use crate::live::solve::{Accepted, Drain, Next, StepReport};
-pub use crate::live::system::{ReplayFault, replay};
+pub use crate::live::system::{LiveFault, ReplayFault, replay};
 pub use crate::phase::Mode;
 pub use crate::sparse::assembly::{assemble, matrix_faults};
 pub use crate::sparse::solved::row_limit;
@@ -51,7 +54,7 @@ pub mod analysis {
 /// Single entries of `x`, with error bounds, by local push and random walks.
 pub mod entries {
     pub use crate::entries::{
-        Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, Inquiry, InquiryFault,
+        Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryFault, EntryMethod, Inquiry, InquiryFault,
         InquiryOptions, Patience, SetUp,
     };
     pub use crate::live::engine::LiveInquiry;

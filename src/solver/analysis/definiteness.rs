@@ -1,16 +1,15 @@
 //! Is a symmetric `A` positive definite? Proven, refuted by evidence, or left open: only a
 //! factorisation would decide the rest.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use super::pass::Findings;
 use super::{Entry, HMatrixProof, SYMMETRY_ROUNDING, Symmetry};
 use crate::sparse::system::Rows;
 
 /// What is known about `xᵀ A x > 0`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case", tag = "kind")]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case", tag = "kind"))]
 pub enum Definiteness {
     /// `A` is not symmetric (see [`super::Symmetry`]), not even up to rounding.
     NotSymmetric,

@@ -8,14 +8,11 @@
 //! nonzeros, to one with `>` (Shivakumar and Chew 1974; Azimzadeh, Math. Comp. 2019). Each of the three
 //! makes `A` a nonsingular H-matrix.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 /// How dominant the diagonal is, strongest first.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum DominanceKind {
     Strict,
     Irreducible,
@@ -25,7 +22,9 @@ pub enum DominanceKind {
 }
 
 /// Dominance over all rows, or over all columns.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Dominance {
     pub kind: DominanceKind,
     /// Smallest `g_i = |a_ii| − Σ_{j≠i} |a_ij|`. When positive and taken over rows, every `x` has
@@ -46,7 +45,9 @@ pub struct Dominance {
 }
 
 /// A line whose diagonal is smaller than what else it holds.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Violation {
     pub line: usize,
     pub diagonal: f64,

@@ -4,9 +4,6 @@
 //! Hopcroft and Karp, SIAM J. Comput. 1973, started from the diagonal: O(nnz √n) at worst, one look at
 //! the diagonal for most systems, and stopped at a multiple of nnz.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use crate::sparse::system::Rows;
 
 /// Entries looked at, per stored entry, before the search gives up.
@@ -14,8 +11,10 @@ const EFFORT_PER_ENTRY: usize = 50;
 const NONE: u32 = u32::MAX;
 
 /// How many rows can be matched with columns.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case", tag = "kind")]
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case", tag = "kind"))]
 pub enum StructuralRank {
     Full,
     /// `rows` rows, `row` among them, have their nonzeros in `rows − 1` columns (Hall), so `A` is

@@ -19,9 +19,7 @@ pub use dominance::{Dominance, DominanceKind, Violation};
 pub use matching::StructuralRank;
 pub use prospects::{Prospect, Verdict};
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
+use crate::sparse::parallel;
 use crate::sparse::system::{LinearSystem, Rows};
 use crate::types::options::MethodName;
 
@@ -34,7 +32,9 @@ use pass::Columns;
 pub const SYMMETRY_ROUNDING: f64 = 1e-12;
 
 /// What reading the rows and columns of `A` (n by n) found.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Analysis {
     pub order: usize,
     /// Stored entries, explicit zeros included.
@@ -70,7 +70,9 @@ pub struct Analysis {
 }
 
 /// Is `A = Aᵀ`?
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Symmetry {
     /// `(i, j)` is stored exactly where `(j, i)` is.
     pub pattern: bool,
@@ -91,7 +93,9 @@ impl Symmetry {
 }
 
 /// `a(row, col) = value` while `a(col, row) = mirrored`; 0 where nothing is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Asymmetry {
     pub row: usize,
     pub col: usize,
@@ -100,7 +104,9 @@ pub struct Asymmetry {
 }
 
 /// The diagonal of `A`. A missing entry is a zero.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Diagonal {
     pub zeros: usize,
     pub first_zero: Option<usize>,
@@ -111,7 +117,9 @@ pub struct Diagonal {
 }
 
 /// The signs beside the diagonal.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Signs {
     /// No positive entry beside the diagonal.
     pub z_matrix: bool,
@@ -120,7 +128,9 @@ pub struct Signs {
 }
 
 /// One entry of the matrix.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Entry {
     pub row: usize,
     pub col: usize,
@@ -128,14 +138,18 @@ pub struct Entry {
 }
 
 /// Largest `i − j` (lower) and `j − i` (upper) of a stored entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Bandwidth {
     pub lower: usize,
     pub upper: usize,
 }
 
 /// Connected components of the graph in which a nonzero `a_ij` joins `i` and `j`: independent systems.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Components {
     pub count: usize,
     /// Unknowns in the largest.
@@ -143,7 +157,9 @@ pub struct Components {
 }
 
 /// What the places of the nonzeros alone decide.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Structure {
     pub empty_rows: usize,
     pub first_empty_row: Option<usize>,
@@ -153,8 +169,10 @@ pub struct Structure {
 }
 
 /// A sufficient condition that was met. Each makes the comparison matrix a nonsingular M-matrix.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum HMatrixProof {
     StrictRows,
     StrictColumns,
@@ -305,7 +323,7 @@ fn beside<A: Send, B: Send>(
     other: impl FnOnce() -> B + Send,
 ) -> (A, B) {
     match rows.values.len() >= pass::PARALLEL_ENTRIES_MIN {
-        true => rayon::join(one, other),
+        true => parallel::join(one, other),
         false => (one(), other()),
     }
 }

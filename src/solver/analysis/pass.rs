@@ -3,13 +3,12 @@
 
 use std::sync::OnceLock;
 
-use rayon::prelude::*;
-
 use super::columns::ColumnSum;
 use super::dominance::{LineSum, RowStanding, Tally};
 use super::graph::{Arrows, ColumnPattern};
 use super::matching::StructuralRank;
 use super::{Bandwidth, Diagonal, Entry, Signs, Structure};
+use crate::sparse::parallel::prelude::*;
 use crate::sparse::system::Rows;
 
 const BLOCK_ROWS: usize = 4096;

@@ -2,18 +2,15 @@
 //! are said only where a theorem says so; everything else is "possible", with what speaks for or
 //! against it.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use super::{Analysis, Definiteness, HMatrixProof, StructuralRank};
 use crate::types::options::MethodName;
 
 /// What is known in advance about a method on a system.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
-#[schemars(rename = "ProspectVerdict")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[cfg_attr(feature = "schemars", schemars(rename = "ProspectVerdict"))]
 pub enum Verdict {
     /// Converges to the solution from every initial guess, as the engine runs it by default: proven for
     /// exact arithmetic, by gaps that rounding cannot close, and rounding errors do not grow on the way.
@@ -25,7 +22,9 @@ pub enum Verdict {
 }
 
 /// The verdict on one method.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Prospect {
     pub method: MethodName,
     pub verdict: Verdict,

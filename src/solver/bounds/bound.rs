@@ -13,6 +13,7 @@ pub struct ErrorBound<'a> {
 
 /// A proven bound of `‖x* − x‖∞`.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg(test)]
 pub struct ProvenBound {
     pub absolute: f64,
     /// Against `‖x*‖∞`, which is at least `‖x‖∞ − absolute`; none where that is not positive.
@@ -34,12 +35,14 @@ impl<'a> ErrorBound<'a> {
     }
 
     /// Bounds `|x* − x|_i`; none where nothing is proven.
+    #[cfg(test)]
     pub fn of_entry(&self, at: usize) -> Option<f64> {
         let bound = mul_up(self.witness.v()[at], self.quotient_max);
         (self.witness.holds() && bound.is_finite()).then_some(bound)
     }
 
     /// Bounds `‖x* − x‖∞`, where `x_norm` is `‖x‖∞`; none where nothing is proven.
+    #[cfg(test)]
     pub fn overall(&self, x_norm: f64) -> Option<ProvenBound> {
         let absolute = mul_up(self.witness.v_max(), self.quotient_max);
         if !self.witness.holds() || !absolute.is_finite() {

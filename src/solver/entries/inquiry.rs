@@ -2,9 +2,6 @@
 //! solve of the whole system elsewhere and where pushes do not get there in their budget. Owns that choice;
 //! the solve and its bounds stand in `solved`.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use crate::analysis::Analysis;
 use crate::bounds::Witness;
 use crate::bounds::directed::div_up;
@@ -19,7 +16,8 @@ use crate::types::accuracy;
 use crate::types::outcome::{Refusal, StopReason};
 
 /// What an answer must be, and what everything together may take.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct InquiryOptions {
     pub accuracy: Accuracy,
     /// The probability with which a bound may fail; 0 asks for proofs.
@@ -34,8 +32,9 @@ pub struct InquiryOptions {
 }
 
 /// What is known of an error.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum BoundKind {
     /// Every rounding is counted: it cannot fail.
     Proven,
@@ -69,8 +68,10 @@ impl BoundKind {
 }
 
 /// A way to an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum EntryMethod {
     /// What is known already suffices.
     Read,
@@ -97,7 +98,8 @@ impl EntryMethod {
 }
 
 /// One entry, as far as it is known.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryAnswer {
     pub entry: usize,
     /// None where the search ended before anything was known.

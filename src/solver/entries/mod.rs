@@ -22,9 +22,6 @@ pub use inquiry::{
 pub use push::PushSpace;
 pub use source::{EntrySource, Known, Stored};
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use crate::bounds::witness::Witness;
 
 /// What is asked: `x*_i` of `A x* = b` to an accuracy, within a budget.
@@ -62,8 +59,10 @@ pub struct EntryEstimate {
 }
 
 /// How an estimate ended. The bound is true in every case.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum EntryEnd {
     /// The bound is at most the accuracy asked for.
     Reached,

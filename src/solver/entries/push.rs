@@ -42,11 +42,6 @@ impl PushSpace {
         }
         self.queue.clear();
     }
-
-    pub fn memory_bytes(&self) -> u64 {
-        (size_of::<Node>() * self.nodes.capacity()
-            + 4 * (self.touched.capacity() + self.queue.capacity())) as u64
-    }
 }
 
 /// Why pushing paused.

@@ -2,19 +2,16 @@
 
 use std::fmt;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use crate::direct::updatable::PathRefusal;
 use crate::types::options::MethodName;
 use crate::types::outcome::{Preparation, Refusal, StopReason, Work};
 use crate::types::update::EditFault;
 
 /// Who works changes into `x`. All share `(x, r)`, so changing costs nothing.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum EngineName {
     /// Residual push, and ordered sweeps where many rows are to be relaxed.
     Relaxation,

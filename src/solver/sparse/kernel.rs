@@ -10,8 +10,8 @@ mod vectors;
 
 use std::ops::Range;
 
-use rayon::prelude::*;
-
+use crate::sparse::parallel;
+use crate::sparse::parallel::prelude::*;
 use crate::sparse::stencils::Stencils;
 use crate::sparse::system::Rows;
 
@@ -462,7 +462,7 @@ pub(crate) fn fold_chunks_pair<const K: usize>(
 
 /// Whether `entries` of work are worth waking other threads for, where there are any.
 fn is_parallel(entries: usize) -> bool {
-    entries >= PARALLEL_ENTRIES_MIN && rayon::current_num_threads() > 1
+    entries >= PARALLEL_ENTRIES_MIN && parallel::current_num_threads() > 1
 }
 
 fn add_in_order<const K: usize>(sums: impl Iterator<Item = [f64; K]>) -> [f64; K] {

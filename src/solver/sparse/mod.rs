@@ -7,6 +7,7 @@ pub mod huge_pages;
 pub mod input;
 pub mod iterate;
 pub mod kernel;
+pub mod parallel;
 pub mod residual;
 pub mod solved;
 pub mod stencils;

@@ -2,10 +2,9 @@
 
 use proptest::prelude::*;
 
-use crate::advanced::analysis::{
-    Analysis, Definiteness, DominanceKind, SYMMETRY_ROUNDING, StructuralRank, Verdict,
-};
+use crate::advanced::analysis::{Analysis, Definiteness, DominanceKind, StructuralRank, Verdict};
 use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
+use crate::analysis::SYMMETRY_ROUNDING;
 use crate::tests::support::{grid, solve, system_of};
 use crate::{MethodName, Options};
 

@@ -12,7 +12,7 @@ use crate::advanced::{LinearSystem, Outcome, Refusal, StopReason};
 use crate::cold::Engine;
 use crate::tests::support::{Dense, Solved, dense_solution, residual_norm, solve, system_of};
 use crate::types::outcome::Step;
-use crate::{MethodName, Options, PreconditionerName, gallery};
+use crate::{CancelToken, MethodName, Options, PreconditionerName, gallery};
 
 fn multigrid(method: MethodName) -> Options {
     Options { method, preconditioner: Some(PreconditionerName::Amg), ..Default::default() }
@@ -125,11 +125,13 @@ fn a_set_up_that_nobody_wants_any_more_is_left_off() {
     let system = gallery::poisson_2d(100, 1).unwrap();
     let mut engine =
         Engine::new(system.clone(), Analysis::of(&system), None, multigrid(Cg)).unwrap();
-    engine.heed(Arc::new(AtomicBool::new(true)));
+    let token = CancelToken::new();
+    token.cancel();
+    engine.heed(token.clone());
     let Step::Prepared(preparation) = engine.step() else { panic!("it reports a set-up") };
     assert!(preparation.description.contains("left off"), "{}", preparation.description);
     assert!(engine.outcome().is_none());
-    engine.heed(Arc::default());
+    token.reset();
     let Step::Prepared(preparation) = engine.step() else { panic!("it begins anew") };
     assert!(preparation.description.contains("levels"), "{}", preparation.description);
 }

@@ -3,9 +3,6 @@
 
 use std::fmt;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use crate::types::undetermined::Undetermined;
 
 /// Relative errors from which on no digit is certain, or fewer than three.
@@ -13,7 +10,8 @@ const NO_DIGIT: f64 = 0.5;
 const THREE_DIGITS: f64 = 1e-3;
 
 /// What is known of an `x` beside its residual.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Accuracy {
     /// Of `x* − x`, where `x*` is exact for the numbers as they are stored.
     pub error_bound: StatedBound,
@@ -56,10 +54,10 @@ impl Accuracy {
 }
 
 /// How much a bound is worth.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum BoundKind {
     /// A theorem, rounding included.
     Proven,
@@ -80,7 +78,8 @@ impl BoundKind {
 }
 
 /// A bound of `‖x* − x‖∞`, or of one entry of it.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct StatedBound {
     pub kind: BoundKind,
     /// Infinite where the kind is `None`.

@@ -1,19 +1,16 @@
 //! What can be done about a solve that has gone astray, and what was done. When it is done is decided by
 //! the caller (`policy::correcting`).
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use crate::types::options::{MethodName, PreconditionerName};
 
 /// What the weight of a relaxation's steps is multiplied with (plan 5.4).
 pub const DAMPING: f64 = 0.8;
 
 /// A way to bring a solve back, the mildest first.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Correction {
     /// The residual is measured afresh, and the method goes on from it with what it has set up.
     Measure,

@@ -3,9 +3,6 @@
 
 use std::fmt;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 /// Unknowns that are named in a sentence; of more the number is told.
 const NAMED_MAX: usize = 5;
 
@@ -13,7 +10,9 @@ const NAMED_MAX: usize = 5;
 pub const LISTED_MAX: usize = 100;
 
 /// Unknowns that `A` does not determine.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Undetermined {
     /// What may be added to them.
     pub freedom: Freedom,
@@ -30,8 +29,10 @@ pub struct Undetermined {
 }
 
 /// What may be added to unknowns without any row noticing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Freedom {
     /// The same constant to all: their rows add up to 0.
     Constant,

@@ -3,8 +3,6 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 /// Faults listed for one delta; a delta with more is refused all the same.
 pub const FAULTS_MAX: usize = 64;
 
@@ -12,7 +10,8 @@ pub const FAULTS_MAX: usize = 64;
 pub const VALUE_MAX: f64 = 1e30;
 
 /// What happens to a value.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Change {
     Set(f64),
     Add(f64),
@@ -20,7 +19,8 @@ pub enum Change {
 
 /// One change of one value. With `old_value` it is a compare-and-set: it holds only if the value
 /// is equal to it when the edit's turn comes.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Edit<Place> {
     pub place: Place,
     pub change: Change,
@@ -28,14 +28,16 @@ pub struct Edit<Place> {
 }
 
 /// An entry of `A`, stored or not. One that is not stored holds 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryPlace {
     pub row: usize,
     pub col: usize,
 }
 
 /// An entry of `b`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RhsPlace {
     pub row: usize,
 }
@@ -44,21 +46,24 @@ pub struct RhsPlace {
 ///
 /// Edits of one value take effect in their order, each seeing what the one before it left. Setting an
 /// entry to 0 deletes it; setting one that is not stored makes it.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Update {
     rhs: Vec<Edit<RhsPlace>>,
     entries: Vec<Edit<EntryPlace>>,
 }
 
 /// The list of a delta that a fault is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum DeltaMember {
     Rhs,
     Entries,
 }
 
 /// One thing wrong with an arriving delta.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[error("{member}[{index}]: {fault}")]
 pub struct DeltaFault {
     pub member: DeltaMember,
@@ -68,7 +73,8 @@ pub struct DeltaFault {
 }
 
 /// Why an edit cannot be made.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum EditFault {
     #[error("row {row} lies outside the {order} rows")]
     RowOutOfRange { row: usize, order: usize },

@@ -45,6 +45,7 @@ impl PathEngine {
     ///
     /// # Panics
     /// As [`measure`](Self::measure).
+    #[cfg(test)]
     pub fn refine(&mut self, rows: Rows, rhs: &[f64]) -> Result<Accuracy, ChangeRefusal> {
         let mut correction = std::mem::take(&mut self.u);
         let measured = self.residual(rows, rhs, |column, residual| correction[column] = residual);

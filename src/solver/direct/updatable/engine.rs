@@ -36,6 +36,7 @@ pub struct PathEngine {
 
 /// One entry of `x`.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg(test)]
 pub struct Reading {
     pub value: f64,
     /// Entries of the factor that were read.
@@ -51,6 +52,7 @@ impl PathEngine {
     /// [`Inaccurate`](PathRefusal::Inaccurate) where its result does not represent `A`,
     /// [`OutsideFill`](PathRefusal::OutsideFill) and [`OtherOrder`](PathRefusal::OtherOrder) where the
     /// plan is that of another matrix.
+    #[cfg(test)]
     pub fn factor(plan: PathPlan, rows: Rows, rhs: &[f64]) -> Result<Self, PathRefusal> {
         Self::factor_unless(plan, rows, rhs, &CancelToken::new())
     }
@@ -95,6 +97,7 @@ impl PathEngine {
     ///
     /// # Errors
     /// As [`factor`](Self::factor); the engine then keeps the factor, `b` and `x` that it had.
+    #[cfg(test)]
     pub fn refactorise(&mut self, rows: Rows, rhs: &[f64]) -> Result<(), PathRefusal> {
         self.refactorise_unless(rows, rhs, &CancelToken::new())
     }
@@ -186,6 +189,7 @@ impl PathEngine {
     /// # Errors
     /// [`ChangeRefusal::OutOfBounds`]; [`Overflow`](ChangeRefusal::Overflow) where `xᵢ` is outside the
     /// range of numbers.
+    #[cfg(test)]
     pub fn read(&mut self, row: usize) -> Result<Reading, ChangeRefusal> {
         let column = self.position_of(row, row)?;
         let mut touched_entries = u64::from(self.structure.path_entries[column]);
@@ -277,6 +281,7 @@ impl PathEngine {
 
     /// The largest part of its terms that cancelled in a pivot of the last factorisation: a growth of
     /// rounding errors by about this much is to be feared.
+    #[cfg(test)]
     pub fn cancellation(&self) -> f64 {
         self.factor.cancellation
     }

@@ -91,10 +91,6 @@ impl PathPlan {
         self.forecast
     }
 
-    pub fn limits(&self) -> PathLimits {
-        self.limits
-    }
-
     /// Whether a factor on this plan can hold the entry. O(log rows of its column).
     ///
     /// # Panics

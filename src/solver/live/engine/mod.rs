@@ -485,6 +485,7 @@ impl LiveEngine {
     }
 
     /// `‖r‖₂` of the residual kept. O(n).
+    #[cfg(test)]
     pub fn residual_norm(&self) -> f64 {
         self.live.residual_norm()
     }

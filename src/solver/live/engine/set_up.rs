@@ -59,7 +59,7 @@ pub(super) enum Parts {
 impl SetUpJob {
     /// The set-up that a solve needs next, which counts as this version; none where it cannot be made apart.
     /// The solve waits for it, or is taken over by a live engine, which then does. O(nnz).
-    pub fn of_solve(engine: &mut Engine, version: u64) -> Option<Self> {
+    pub(crate) fn of_solve(engine: &mut Engine, version: u64) -> Option<Self> {
         let task = Task::Method(engine.detach(version)?);
         Some(Self { engine: EngineName::Iteration, task, unwanted: engine.unwanted() })
     }
@@ -134,7 +134,7 @@ impl SetUp {
     ///
     /// # Panics
     /// Where the job was no solve's.
-    pub fn bring_home(self, engine: &mut Engine) -> Option<Step> {
+    pub(crate) fn bring_home(self, engine: &mut Engine) -> Option<Step> {
         let Parts::Method(parts) = self.parts else { panic!("a solve gives out its method only") };
         engine.take_home(parts)
     }

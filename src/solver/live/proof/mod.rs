@@ -278,7 +278,7 @@ mod tests {
         assert!(
             proof.relaxation_proof(live.matrix().version()).is_none() && proof.is_worth_a_search()
         );
-        let done = proof.search(&mut live, &Arc::default());
+        let done = proof.search(&mut live, &CancelToken::new());
         assert!(done.description.contains("mended"), "{}", done.description);
         let relaxation_proof =
             proof.relaxation_proof(live.matrix().version()).expect("still an H-matrix");

@@ -48,11 +48,13 @@ impl RelaxationProof {
         }
     }
 
+    #[cfg(test)]
     pub fn ground(&self) -> Ground {
         self.ground
     }
 
     /// The version of the matrix that it is for.
+    #[cfg(test)]
     pub fn version(&self) -> u64 {
         self.version
     }

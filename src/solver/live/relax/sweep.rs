@@ -87,6 +87,7 @@ impl LiveSystem {
     ///
     /// # Errors
     /// `relaxation_proof` is for another version of `A`; nothing was done.
+    #[cfg(test)]
     pub fn relax(
         &mut self,
         relaxation_proof: &RelaxationProof,

@@ -113,6 +113,7 @@ impl LiveMatrix {
     }
 
     /// `A` as compressed rows, while no entry is outside them: see [`LiveMatrix::merge`].
+    #[cfg(test)]
     pub fn rows(&self) -> Option<Rows<'_>> {
         self.overlay.is_empty().then(|| self.stored_rows())
     }
@@ -139,6 +140,7 @@ impl LiveMatrix {
     }
 
     /// `y = A x`. One pass over the entries.
+    #[cfg(test)]
     pub fn product(&self, x: &[f64], y: &mut [f64]) {
         self.stored_rows().product(x, y);
         for entry in self.overlay.entries() {

@@ -144,6 +144,7 @@ impl LiveSystem {
     }
 
     /// Measures `r` of one row and keeps it; returns how far the kept one was off. O(entries of the row).
+    #[cfg(test)]
     pub fn measure_row(&mut self, row: usize) -> f64 {
         let kept = self.nodes[row].r;
         self.measure_afresh(row);

@@ -3,10 +3,10 @@
 
 use std::ops::Range;
 
-use rayon::prelude::*;
-
 use super::memory::Ledger;
 use super::refusal::AmgRefusal;
+use crate::sparse::parallel;
+use crate::sparse::parallel::prelude::*;
 
 /// Rows in a block.
 const BLOCK: usize = 1_024;
@@ -93,7 +93,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> Blocks<T> {
         add_row: impl Fn(usize, &mut RowSum<'_, T>) + Sync,
         check_entries: impl Fn(u64) -> Result<(), AmgRefusal>,
     ) -> Result<Self, AmgRefusal> {
-        let threads = rayon::current_num_threads().min(rows.div_ceil(BLOCK)).max(1);
+        let threads = parallel::current_num_threads().min(rows.div_ceil(BLOCK)).max(1);
         let marks_bytes = (threads * size_of::<Mark>() * cols) as u64;
         ledger.take(marks_bytes)?;
         let mut desks: Vec<Desk<T>> = (0..threads).map(|_| Desk::new(cols)).collect();

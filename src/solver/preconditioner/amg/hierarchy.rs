@@ -89,12 +89,13 @@ impl Hierarchy {
     /// # Errors
     /// See [`AmgRefusal`]. A matrix may be unfit without being refused: then the drivers make no progress
     /// and say so.
+    #[cfg(test)]
     pub fn build(
         rows: Rows<'_>,
         symmetry: Symmetry,
         memory_bytes_max: u64,
     ) -> Result<Self, AmgRefusal> {
-        Self::build_unless(rows, symmetry, memory_bytes_max, &Arc::default())
+        Self::build_unless(rows, symmetry, memory_bytes_max, &CancelToken::new())
     }
 
     /// [`build`](Self::build), left off soon after `unwanted` is set.
@@ -287,6 +288,7 @@ impl Hierarchy {
     }
 
     /// n.
+    #[cfg(test)]
     pub fn order(&self) -> usize {
         self.scale.len()
     }
@@ -319,6 +321,7 @@ impl Hierarchy {
     }
 
     /// Bytes that the set-up held at its peak.
+    #[cfg(test)]
     pub fn peak_bytes(&self) -> u64 {
         self.peak_bytes
     }

@@ -1,8 +1,7 @@
 //! Passes over whole vectors, each fused with the sums that fall out of it.
 
-use rayon::prelude::*;
-
 use crate::sparse::kernel::{CHUNK, add_in_order, fold_chunks, is_parallel};
+use crate::sparse::parallel::prelude::*;
 
 /// Sum over `part` of `term(offset)`, in eight interleaved lanes that the compiler can vectorise. The
 /// order depends on the length only.

@@ -5,12 +5,12 @@ use rand_chacha::rand_core::SeedableRng;
 
 use super::exact;
 use crate::advanced::draws::{below, signed, uniform};
-use crate::advanced::entries::{
+use crate::advanced::{LinearSystem, MatrixArrays};
+use crate::bounds::{ErrorBound, SearchLimits, Witness, find};
+use crate::entries::{
     Accuracy, EntryEnd, EntryEstimate, EntryFault, EntryQuery, Known, Patience, PushSpace, Stored,
     bidirectional, push,
 };
-use crate::advanced::{LinearSystem, MatrixArrays};
-use crate::bounds::{ErrorBound, SearchLimits, Witness, find};
 use crate::tests::support::solve;
 use crate::{Options, gallery};
 
