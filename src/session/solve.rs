@@ -433,6 +433,7 @@ mod tests {
     use crate::policy::scheduling::QueueLength;
     use crate::protocol::timestamp::Timestamp;
     use crate::runtime::clock::Clock;
+    use crate::runtime::moment::Moment;
     use crate::runtime::stopwatch::WorkCost;
     use crate::runtime::timeline::Timeline;
 

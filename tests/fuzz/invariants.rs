@@ -25,7 +25,7 @@ use weir::session::opening::PreparedSession;
 use weir::swarm::message::Message;
 use weir::swarm::pieces::PieceReader;
 use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs, write_matrix, write_vector};
-use weir_solver::advanced::{Edit, Rows, SolverExt, assemble};
+use weir_solver::advanced::{Edit, LinearSystem, Rows, SolverExt, assemble};
 use weir_solver::{Change, CsrMatrix, Update};
 
 /// Keeps a run within memory, and reaches the limits themselves.

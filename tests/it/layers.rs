@@ -21,7 +21,8 @@ const STOREYS: [&[&str]; 12] = [
     &["cli"],
 ];
 
-const GROUPS: [&str; 4] = ["http::api", "http::middleware", "http::request", "http::transport"];
+const GROUPS: [&str; 5] =
+    ["solver::live", "http::api", "http::middleware", "http::request", "http::transport"];
 
 /// What a layer may not reach for outside the crate.
 const OUTSIDE: [(&str, &[&str]); 3] = [
@@ -61,7 +62,8 @@ fn storey(layer: &str) -> Option<usize> {
 #[test]
 fn each_layer_names_only_lower_ones() {
     let mut breaches = Vec::new();
-    for source in sources() {
+    // Cargo checks the layers that are crates.
+    for source in sources().into_iter().filter(|it| !["solver", "formats"].contains(&&*it.layer)) {
         let own = storey(&source.layer).unwrap_or_else(|| panic!("`{}` is no layer", source.layer));
         for (number, line) in source.lines() {
             for named in names_after(line, "crate::") {
@@ -77,21 +79,27 @@ fn each_layer_names_only_lower_ones() {
 #[test]
 fn files_of_a_layer_do_not_name_each_other_in_circles() {
     let mut names = BTreeMap::<(String, String), BTreeSet<String>>::new();
-    // In the solver a method may solve another system, to prove something of its own.
-    for source in sources().into_iter().filter(|source| source.layer != "solver") {
+    for source in sources() {
         let Some(own) = source.inside() else { continue };
         let code: String = source.lines().map(|(_, line)| line.to_owned() + "\n").collect();
         // Tests may look at whom they like.
         let code = code.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
-        let named = names_after(code, &format!("crate::{}::", source.layer));
-        let others = named.into_iter().filter(|named| **named != own).map(str::to_owned);
+        // The solver and the formats are crates of their own.
+        let is_crate = ["solver", "formats"].contains(&source.layer.as_str());
+        let prefix =
+            if is_crate { "crate::".to_owned() } else { format!("crate::{}::", source.layer) };
+        // The one allowed cycle: method selection searches for a bound, and that search solves a system.
+        let is_allowed =
+            |named: &str| source.path.ends_with("solver/method/hybrid.rs") && named == "bounds";
+        let named = names_after(code, &prefix).into_iter();
+        let others = named.filter(|named| **named != own && !is_allowed(named)).map(str::to_owned);
         names.entry((source.layer.clone(), own.clone())).or_default().extend(others);
         // The same holds for the files inside the folders that only group files.
         let folder = format!("{}::{own}", source.layer);
         if GROUPS.contains(&&*folder) {
             let parts = source.path.iter().rev().take_while(|part| *part != &*own);
             let file = Path::new(parts.last().unwrap()).file_stem().unwrap().to_str().unwrap();
-            let named = names_after(code, &format!("crate::{folder}::"));
+            let named = names_after(code, &format!("{prefix}{own}::"));
             let others = named.into_iter().filter(|named| *named != file).map(str::to_owned);
             names.entry((folder, file.to_owned())).or_default().extend(others);
         }
@@ -174,7 +182,7 @@ impl Source {
     fn inside(&self) -> Option<String> {
         let mut parts = self.path.iter().skip_while(|part| *part != &*self.layer);
         let own = Path::new(parts.nth(1)?).file_stem()?.to_str()?;
-        (own != "mod").then(|| own.to_owned())
+        (own != "mod" && own != "lib").then(|| own.to_owned())
     }
 
     fn breach(&self, line: usize, what: &str) -> String {
@@ -203,7 +211,10 @@ fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            collect(&path, files);
+            // The tests and examples of the library crates are in no layer.
+            if !path.ends_with("tests") && !path.ends_with("examples") {
+                collect(&path, files);
+            }
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             files.push(path);
         }

@@ -1,12 +1,15 @@
 //! What a witness proves of the error of an `x`, from its residual.
 
-use crate::bounds::directed::{add_up, div_up, mul_up, sum_slack};
+#[cfg(test)]
+use crate::bounds::directed::mul_up;
+use crate::bounds::directed::{add_up, div_up, sum_slack};
 use crate::bounds::witness::Witness;
 use crate::sparse::system::Rows;
 
 /// `|x* − x|_i ≤ v_i q` with `q = max_k |r_k| / w_k` (Ostrowski 1937; see [`Witness`]).
 #[derive(Debug, Clone, Copy)]
 pub struct ErrorBound<'a> {
+    #[cfg_attr(not(test), expect(dead_code))]
     witness: &'a Witness,
     quotient_max: f64,
 }

@@ -12,8 +12,7 @@ pub(crate) mod replica;
 pub(crate) mod search;
 pub(crate) mod witness;
 
-pub use bound::{ErrorBound, ProvenBound, Residual};
-pub use repair::{Repair, RepairFault};
+pub use bound::{ErrorBound, Residual};
 pub(crate) use search::search_unless;
-pub use search::{SearchLimits, find, relative_gap_min};
-pub use witness::{RowStanding, SINKING, Witness, WitnessFault};
+pub use search::{SearchLimits, find};
+pub use witness::{Witness, WitnessFault};

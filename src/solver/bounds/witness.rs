@@ -165,14 +165,6 @@ impl Witness {
         self.standing(row)
     }
 
-    /// Row `row` is now what `rows` holds: its `w` is bounded afresh, without what rounding took over many
-    /// changes. O(entries of the row).
-    #[cfg(test)]
-    pub fn row_changed(&mut self, rows: Rows, row: usize) -> RowStanding {
-        self.set_w(row, row_bound(rows, row, &self.v));
-        self.standing(row)
-    }
-
     pub(super) fn target(&self, row: usize) -> f64 {
         upper_half::quarter_value(self.target[row])
     }

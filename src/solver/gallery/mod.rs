@@ -1,5 +1,6 @@
-//! Systems whose properties are known: test problems and the kinds that people solve. Everything random
-//! comes from ChaCha8 seeded with the number given, so a seed names the same system everywhere.
+//! Test systems with known properties: Poisson problems, resistor networks, PageRank and others.
+//!
+//! A seed gives the same system on every platform. `into_parts` splits a system into `A` and `b`.
 
 mod coordinates;
 mod range;

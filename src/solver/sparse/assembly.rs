@@ -6,7 +6,7 @@
 
 mod faults;
 
-pub use faults::{ROWS_WITHOUT_ENTRY_MAX, matrix_faults};
+pub use faults::matrix_faults;
 pub(crate) use faults::{check_values, size_faults};
 
 use crate::sparse::system::{CsrMatrix, MatrixArrays, SystemFault, SystemMember};

@@ -5,10 +5,7 @@ use crate::sparse::stencils::Stencils;
 use crate::types::memory_fault::FaultPlace;
 use crate::types::outcome::Work;
 
-/// Compressed rows with 32-bit indices: `A` is n by n, columns ascending within a row, no duplicates.
-///
-/// An entry takes 12 bytes instead of the 16 of 64-bit indices. Systems with more than 2³² − 1 rows or entries are
-/// therefore refused when they arrive.
+/// An `sprs` matrix in CSR form with 32-bit indices, as the solver stores `A`. Columns ascend within each row.
 pub type CsrMatrix = sprs::CsMatI<f64, u32>;
 
 /// The arrays in which a matrix can arrive. Indices count from 0 and come in any order; duplicates are

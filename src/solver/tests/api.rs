@@ -1,1 +1,249 @@
+//! The everyday API, as a caller outside the crate sees it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use proptest::prelude::*;
+use weir_solver::{
+    BoundKind, CancelToken, Change, ErrorKind, Freedom, Matrix, MethodName, Options, Solver,
+    Status, Update, gallery, solve, sprs,
+};
+
+use super::oracle::{Dense, Draws, dense_of, dense_solution, residual_norm};
+
+fn triplets(a: &Dense) -> Matrix {
+    let entries = (0..a.len()).flat_map(|i| (0..a.len()).map(move |j| (i, j, a[i][j])));
+    Matrix::from_triplets(a.len(), entries.filter(|entry| entry.2 != 0.0))
+}
+
+fn poisson(side: usize, method: MethodName) -> Solver {
+    let (a, b) = gallery::poisson_2d(side, 1).unwrap().into_parts();
+    Solver::new(a, b, Options { method, ..Options::default() }).unwrap()
+}
+
+/// Checks `x` and every kind of bound against Gaussian elimination.
+fn assert_within_bound(solver: &mut Solver, a: &Dense, b: &[f64]) {
+    let (expected, x, bound) = (dense_solution(a, b).unwrap(), solver.x(), solver.error_bound());
+    for (i, expected) in expected.iter().enumerate() {
+        let (value, of_entry) = solver.entry(i).unwrap();
+        let error = (x[i] - expected).abs() - 1e-13 * expected.abs().max(1.0);
+        assert_eq!(value, x[i]);
+        assert!(error <= bound.absolute.min(of_entry.absolute), "x[{i}]: {error:e} > {bound}");
+    }
+}
+
+#[test]
+fn every_form_of_a_matrix_gives_the_same_solution() {
+    // Unsorted, with a duplicate at (0, 0).
+    let entries = [(2, 0, 1.0), (0, 0, 3.0), (0, 1, 2.0), (1, 1, 5.0), (2, 2, 4.0), (0, 0, 1.0)];
+    let mut coo = sprs::TriMat::new((3, 3));
+    entries.iter().for_each(|&(row, col, value)| coo.add_triplet(row, col, value));
+    let forms = [
+        Matrix::from_triplets(3, entries),
+        Matrix::from_csr(3, [0_i32, 2, 3, 5], [1_i64, 0, 1, 0, 2], [2.0, 4.0, 5.0, 1.0, 4.0]),
+        Matrix::from_csc(3, [0_u32, 2, 4, 5], [0_u32, 2, 0, 1, 2], [4.0, 1.0, 2.0, 5.0, 4.0]),
+        coo.to_csr::<usize>().into(),
+        (&coo.to_csc::<u32>()).into(),
+        coo.into(),
+    ];
+    for a in forms {
+        assert_eq!(solve(a, [8.0, 10.0, 13.0], Options::default()).unwrap().x, [1.0, 2.0, 3.0]);
+    }
+}
+
+#[test]
+fn malformed_input_is_a_typed_error() {
+    let eye = || Matrix::from_triplets(2, [(0, 0, 1.0), (1, 1, 1.0)]);
+    let systems = [
+        (Matrix::from_triplets(2, [(0, -1, 1.0)]), vec![1.0; 2]),
+        (Matrix::from_triplets(2, [(1_u64 << 32, 0, 1.0)]), vec![1.0; 2]),
+        (Matrix::from_triplets(2, [(0, 2, 1.0)]), vec![1.0; 2]),
+        (Matrix::from_triplets(2, [(0, 0, f64::NAN)]), vec![1.0; 2]),
+        (Matrix::from_triplets::<usize>(0, []), vec![]),
+        (Matrix::from_triplets::<usize>(usize::MAX, []), vec![1.0]),
+        (Matrix::from_csr(2, [0, 1], [0], [1.0]), vec![1.0; 2]),
+        (Matrix::from_csc(2, [0, 2, 1], [0, 1], [1.0, 1.0]), vec![1.0; 2]),
+        (sprs::CsMat::<f64>::zero((2, 3)).into(), vec![1.0; 2]),
+        (eye(), vec![1.0]),
+        (eye(), vec![1.0, f64::INFINITY]),
+    ];
+    for (a, b) in systems {
+        let error = Solver::new(a.clone(), b, Options::default()).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidSystem, "{a:?}");
+    }
+    let options = Options { tolerance: 0.0, ..Options::default() };
+    assert_eq!(solve(eye(), [1.0; 2], options).unwrap_err().kind(), ErrorKind::InvalidOptions);
+    let guessed = Solver::with_initial_guess(eye(), [1.0; 2], [0.0], Options::default());
+    assert_eq!(guessed.unwrap_err().kind(), ErrorKind::InvalidOptions);
+}
+
+#[test]
+fn extreme_magnitudes_are_solved_once_but_not_kept_live() {
+    let a = Matrix::from_triplets(1, [(0, 0, 1e-200)]);
+    let x = solve(a.clone(), [2e-200], Options::default()).unwrap().x;
+    assert!((x[0] - 2.0).abs() < 1e-15);
+    let error = Solver::new(a, [2e-200], Options::default()).unwrap_err();
+    assert_eq!((error.kind(), error.hint().is_some()), (ErrorKind::InvalidSystem, true));
+}
+
+#[test]
+fn a_rejected_update_changes_nothing() {
+    let mut solver = poisson(4, MethodName::Hybrid);
+    let before = (solver.matrix(), solver.rhs().to_vec());
+    let mut stale = Update::new().add_entry(0, 0, 1.0);
+    stale.edit_rhs(1, Change::Set(1.0), Some(123.0));
+    let valid = || Update::new().add_rhs(0, 1.0);
+    for update in [valid().set_rhs(16, 1.0), valid().add_entry(0, 1, f64::NAN), stale] {
+        assert_eq!(solver.apply(&update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
+    }
+    assert_eq!((solver.matrix(), solver.rhs().to_vec()), before);
+    assert_eq!(solver.apply(&valid()), Ok(1));
+}
+
+#[test]
+fn an_island_is_diagnosed_and_the_solver_recovers() {
+    // A chain of three nodes, grounded at node 0.
+    let a = vec![vec![2.0, -1.0, 0.0], vec![-1.0, 2.0, -1.0], vec![0.0, -1.0, 1.0]];
+    let b = [0.0, 0.0, 1.5];
+    let line = |g: f64| {
+        Update::new().add_entry(0, 0, g).add_entry(1, 1, g).add_entry(0, 1, -g).add_entry(1, 0, -g)
+    };
+    let mut solver = Solver::new(triplets(&a), b, Options::default()).unwrap();
+    solver.settle().unwrap();
+    solver.apply(&line(-1.0)).unwrap();
+    let live = solver.settle().unwrap_err();
+    assert_eq!(solver.settle(), Err(live.clone()), "the error stays until the next update");
+    let cold = solve(solver.matrix(), b, Options::default()).unwrap_err();
+    for error in [live, cold] {
+        assert_eq!((error.kind(), error.kind().code()), (ErrorKind::Inconsistent, "singular"));
+        let [island] = error.undetermined() else { panic!("{error:?}") };
+        assert_eq!((&island.unknowns[..], island.freedom), (&[1, 2][..], Freedom::Constant));
+        assert_eq!(island.excess, 1.5);
+        assert!(format!("{error:#}").ends_with(error.hint().unwrap()));
+    }
+    solver.apply(&line(1.0)).unwrap();
+    solver.settle().unwrap();
+    assert_within_bound(&mut solver, &a, &b);
+}
+
+#[test]
+fn an_update_repairs_a_system_at_any_stage_of_its_failing_solve() {
+    for steps in 0..12 {
+        let mut solver = Solver::new(sprs::CsMat::eye(3), [1.0; 3], Options::default()).unwrap();
+        solver.apply(&Update::new().set_entry(0, 0, 0.0)).unwrap();
+        (0..steps).for_each(|_| drop(solver.step(0)));
+        solver.apply(&Update::new().set_entry(0, 0, 2.0)).unwrap();
+        solver.settle().unwrap();
+        assert!((solver.x()[0] - 0.5).abs() < 1e-8, "after {steps} steps");
+    }
+}
+
+#[test]
+fn a_method_that_fails_names_one_that_works() {
+    let a = vec![vec![1.0, 3.0], vec![2.0, 1.0]];
+    let kind_of = |method| {
+        let error = solve(triplets(&a), [1.0, 1.0], Options { method, ..Options::default() });
+        assert!(error.as_ref().unwrap_err().hint().is_some(), "{error:?}");
+        error.unwrap_err().kind()
+    };
+    assert_eq!(kind_of(MethodName::Cg), ErrorKind::UnsuitableMethod);
+    assert_eq!(kind_of(MethodName::Jacobi), ErrorKind::Diverged);
+}
+
+#[test]
+fn small_budgets_and_other_threads_give_the_same_bits_as_settle() {
+    for method in [MethodName::Hybrid, MethodName::Cg] {
+        let (mut whole, mut sliced) = (poisson(120, method), poisson(120, method));
+        let mut calls = 0;
+        for row in [7, 5_000, 9] {
+            whole.settle().unwrap();
+            while sliced.step(1).unwrap() != Status::Idle {
+                calls += 1;
+            }
+            assert_eq!(whole.solution(), sliced.solution());
+            let update = Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25);
+            whole.apply(&update).unwrap();
+            let moved = std::thread::spawn(move || sliced.apply(&update).map(|_| sliced));
+            sliced = moved.join().unwrap().unwrap();
+        }
+        assert!(calls > 6, "{method}: the budget ended only {calls} calls");
+    }
+}
+
+/// The clock is read after every piece of work, so it can cancel at an exact point.
+#[test]
+fn a_solve_cancelled_at_any_point_resumes() {
+    for readings in 0..24 {
+        let (mut solver, token) = (poisson(110, MethodName::Hybrid), CancelToken::new());
+        let (count, canceller) = (AtomicU64::new(0), token.clone());
+        solver.set_cancel_token(token.clone());
+        solver.set_clock(move || {
+            let count = count.fetch_add(1, Ordering::Relaxed);
+            if count == readings {
+                canceller.cancel();
+            }
+            Duration::from_millis(count)
+        });
+        let mut kinds = vec![];
+        for row in 0..24 {
+            if let Err(error) = solver.settle() {
+                kinds.push(error.kind());
+                token.reset();
+                solver.settle().unwrap();
+            }
+            // It may have been cancelled during its last piece of work.
+            if token.is_cancelled() {
+                kinds.push(ErrorKind::Cancelled);
+                token.reset();
+            }
+            let system =
+                weir_solver::advanced::LinearSystem::new(solver.matrix(), solver.rhs().to_vec());
+            assert!(residual_norm(&system.unwrap(), &solver.x()) < 1e-6);
+            if !kinds.is_empty() {
+                break;
+            }
+            solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
+        }
+        assert_eq!(kinds, [ErrorKind::Cancelled], "after {readings} readings");
+    }
+}
+
+#[test]
+fn a_cancelled_solver_does_no_work() {
+    let (mut solver, token) = (poisson(30, MethodName::Cg), CancelToken::new());
+    solver.set_cancel_token(token.clone());
+    token.cancel();
+    assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::Cancelled);
+    assert_eq!(solver.solution().iterations, 0);
+    assert_eq!(solver.error_bound().kind, BoundKind::None, "nothing is known of x = 0");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    /// Updates arrive at any stage, also before the first solution, on both sides of the size up to which a change of
+    /// `A` is solved from scratch.
+    #[test]
+    fn the_bound_holds_at_every_stage_of_any_sequence_of_updates(seed: u64, is_large: bool) {
+        let (mut draws, n) = (Draws::seeded(seed), if is_large { 210 } else { 12 });
+        let system = gallery::diagonally_dominant(n, 5 * n, seed).unwrap();
+        let (mut a, mut b) = (dense_of(&system), system.rhs().to_vec());
+        let mut solver = Solver::new(system.matrix(), b.clone(), Options::default()).unwrap();
+        for version in 1..=5 {
+            for _ in 0..draws.below(4) {
+                solver.step(0).unwrap();
+            }
+            assert_within_bound(&mut solver, &a, &b);
+            let (row, col, value) = (draws.below(n), draws.below(n), draws.number());
+            let diagonal = 2.0 * a[row][row].signum();
+            b[row] += value;
+            a[row][row] += diagonal;
+            a[row][col] += value;
+            let update = Update::new().add_rhs(row, value).add_entry(row, row, diagonal);
+            prop_assert_eq!(solver.apply(&update.add_entry(row, col, value)), Ok(version));
+        }
+        solver.settle().unwrap();
+        assert_within_bound(&mut solver, &a, &b);
+        prop_assert!(solver.is_settled() && solver.error_bound().absolute < 1e-5);
+    }
+}

@@ -6,7 +6,6 @@ use crate::advanced::{
     Corrected, Correction, FaultPlace, LinearSystem, MemoryFault, Outcome, StopReason,
 };
 use crate::cold::Engine;
-use crate::live::report::LiveEnd;
 use crate::tests::support::{Live, grid, residual_norm};
 use crate::types::outcome::Step;
 use crate::{Change, MethodName, Options, PreconditionerName, Update, gallery};

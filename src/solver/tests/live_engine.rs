@@ -15,7 +15,6 @@ use crate::advanced::{
     EditFault, EngineName, LinearSystem, LiveStop, Refusal, SolverExt, StepReport, Timer, Work,
 };
 use crate::cold::Engine;
-use crate::live::engine::SolvedAnew;
 use crate::live::report::LiveEnd;
 use crate::tests::support::{Dense, Draws, Live, dense_solution, grid, system_of};
 use crate::types::outcome::Step;

@@ -1,9 +1,6 @@
 //! Multigrid as a preconditioner of a solve: the right answer or a typed reason, from every method that
 //! takes it, on matrices it is made for and on those it is not.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
 use MethodName::{Bicgstab, Cg, Gmres, Hybrid};
 use proptest::prelude::*;
 

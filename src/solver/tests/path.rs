@@ -1,8 +1,6 @@
 //! The path engine against independent answers: dense elimination with pivoting, and its own
 //! factorisation made anew.
 
-use std::path::Path;
-
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};

@@ -1,5 +1,4 @@
-//! How good an `x` is, in every answer the same: what is known of its error, how many digits can be trusted, and what
-//! the matrix leaves open.
+//! The accuracy of a solution: its error bound, warnings, and the null space of a singular matrix.
 
 use std::fmt;
 
@@ -9,24 +8,24 @@ use crate::types::undetermined::Undetermined;
 const NO_DIGIT: f64 = 0.5;
 const THREE_DIGITS: f64 = 1e-3;
 
-/// What is known of an `x` beside its residual.
+/// The accuracy of a solution `x`.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Accuracy {
-    /// Of `x* − x`, where `x*` is exact for the numbers as they are stored.
+    /// Bound on `‖x* − x‖∞`, where `x*` is the exact solution for `A` and `b` as they are stored.
     pub error_bound: StatedBound,
-    /// Present where fewer than three digits of `x` are certain: for people.
+    /// A warning, if fewer than three digits of `x` are certain.
     pub certainty: Option<String>,
     /// Whether rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
     pub rounding_limited: bool,
-    /// Present where the matrix is singular: what may be added to `x`, or why nothing solves the system.
+    /// If `A` is singular: the parts of `x` that it does not determine, at most 100.
     pub undetermined: Vec<Undetermined>,
-    /// Present where there are more such parts than are listed: how many.
+    /// The number of further such parts.
     pub undetermined_more: usize,
 }
 
 impl Accuracy {
-    /// Nothing is known but this bound.
+    /// Creates a report that has only this bound.
     pub fn of_bound(error_bound: StatedBound) -> Self {
         Self {
             error_bound,
@@ -38,7 +37,7 @@ impl Accuracy {
     }
 
     /// What is to be said of an `x` with this relative error, which rounding of `A` would change by `sensitivity`.
-    pub fn certainty(error: f64, sensitivity: f64) -> Option<&'static str> {
+    pub(crate) fn certainty(error: f64, sensitivity: f64) -> Option<&'static str> {
         match (error, sensitivity) {
             (NO_DIGIT.., _) => Some("no digit of x is certain"),
             (THREE_DIGITS.., _) => Some("fewer than three digits of x are certain"),
@@ -53,16 +52,17 @@ impl Accuracy {
     }
 }
 
-/// How much a bound is worth.
+/// How reliable an error bound is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum BoundKind {
-    /// A theorem, rounding included.
+    /// A rigorous bound that includes rounding errors. It needs an H-matrix, such as a diagonally dominant one.
     Proven,
-    /// What experience says.
+    /// An estimate from iterative refinement or from the convergence history.
     Estimated,
+    /// No bound is known.
     None,
 }
 
@@ -77,14 +77,15 @@ impl BoundKind {
     }
 }
 
-/// A bound of `‖x* − x‖∞`, or of one entry of it.
+/// An upper bound on the error of `x` in the maximum norm, or on the error of one entry.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct StatedBound {
+    /// Whether the bound is proven or estimated.
     pub kind: BoundKind,
-    /// Infinite where the kind is `None`.
+    /// Bound on the absolute error, in the units of `x`. Infinite if `kind` is [`BoundKind::None`].
     pub absolute: f64,
-    /// Against `‖x*‖∞` or the entry of `x*`; none where that may be 0.
+    /// Bound on the error relative to `‖x*‖∞`, or to the exact entry. `None` if that may be 0.
     pub relative: Option<f64>,
 }
 
@@ -100,6 +101,7 @@ impl fmt::Display for StatedBound {
 }
 
 impl StatedBound {
+    /// The absence of a bound.
     pub const NONE: Self = Self { kind: BoundKind::None, absolute: f64::INFINITY, relative: None };
 
     /// Whether it guarantees three digits, so that `x` needs no warning.

@@ -1,10 +1,12 @@
-//! What a caller may ask of a solve: method, preconditioner, tolerance, limits. Owns the names and
-//! their ranges; which method suits which system is decided from the analysis.
+//! The options of a solve, with their names and valid ranges.
 
 use std::fmt;
 use std::str::FromStr;
 
 /// An iterative or direct method, or `hybrid`, which chooses one from the analysis.
+///
+/// `jacobi` and `gauss_seidel` need a diagonally dominant matrix, and `cg` a symmetric positive definite one.
+/// `bicgstab`, `gmres` and `direct` (sparse Cholesky, LDLᵀ or LU) accept any square matrix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -95,7 +97,7 @@ impl Sweep {
     }
 }
 
-/// A word that names none of the choices there are.
+/// The error of parsing a [`MethodName`], [`PreconditionerName`] or [`Sweep`] from text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{found}` is not one of {}", expected.join(", "))]
 pub struct UnknownName {
@@ -129,29 +131,38 @@ named!(MethodName);
 named!(PreconditionerName);
 named!(Sweep);
 
-/// Everything a solve can be told. Build with `Options { method, ..Default::default() }`.
+/// Options of a solve. The defaults suit most systems.
+///
+/// ```
+/// use weir_solver::{MethodName, Options};
+///
+/// let options = Options { method: MethodName::Cg, tolerance: 1e-12, ..Options::default() };
+/// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct Options {
+    /// The method. Default: [`MethodName::Hybrid`], which chooses one.
     pub method: MethodName,
-    /// `None` lets the method choose what suits the system.
+    /// The preconditioner. Default: `None`, which lets the method choose.
     pub preconditioner: Option<PreconditionerName>,
-    /// Relative: how small the residual must be, as a whole and in every row (see [`solved`](super::solved)). In
-    /// `(0, 1)`.
+    /// Relative residual tolerance, in `(0, 1)`. A solution has `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`, and the residual of each
+    /// row is small relative to the scale of that row. Default: 1e-8.
     pub tolerance: f64,
     /// Live systems only: the largest residual that any row may have after an update, relative to the mean absolute
     /// change that the update made to the rows it touched. In `[0, 1)`; 0 disables the criterion.
+    /// Default: 1e-6.
     pub update_tolerance: f64,
-    /// At least 1.
+    /// Maximum number of iterations, at least 1. Default: 10,000.
     pub iterations_max: u64,
-    /// Weight of a `jacobi` or `gauss_seidel` correction, in `(0, 2)`.
+    /// Weight of a `jacobi` or `gauss_seidel` correction, in `(0, 2)`. Default: 1.
     pub damping: f64,
+    /// Row order of `gauss_seidel`. Default: forward.
     pub sweep: Sweep,
-    /// Basis length of `gmres` between restarts, 1 to 1,000.
+    /// Iterations of `gmres` between restarts, 1 to 1,000. Default: 50.
     pub restart: usize,
-    /// Whether a method that was asked for by name may be damped, preconditioned, begun anew, and replaced by
-    /// `hybrid`'s where it stagnates or diverges all the same.
+    /// Whether a requested method that stagnates or diverges may be damped, preconditioned, restarted or replaced.
+    /// Default: `false`.
     pub auto_correction: bool,
-    /// A method whose factors, basis and vectors are predicted to need more is refused.
+    /// Memory limit for factors, preconditioners and work vectors, in bytes. Default: 4 GiB.
     pub memory_bytes_max: u64,
 }
 
@@ -183,7 +194,7 @@ pub struct OptionFault {
 }
 
 impl Options {
-    /// Checks every range and reports all that are broken, in the order of the members.
+    /// Returns every option that is out of range, in the order of the fields.
     pub fn faults(&self) -> Vec<OptionFault> {
         let checks: [(bool, &'static str, &'static str, String); 6] = [
             (

@@ -1,5 +1,4 @@
-//! What a singular matrix leaves open: unknowns that may move together without any row noticing, and what such a
-//! part lacks where no `x` solves it.
+//! The diagnosis of a singular system.
 
 use std::fmt;
 
@@ -9,26 +8,26 @@ const NAMED_MAX: usize = 5;
 /// Unknowns that are listed of a part.
 pub const LISTED_MAX: usize = 100;
 
-/// Unknowns that `A` does not determine.
+/// A group of unknowns that a singular `A` does not determine: one direction of its null space.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Undetermined {
-    /// What may be added to them.
+    /// What can be added to these unknowns without changing `A x`.
     pub freedom: Freedom,
-    /// The first of those that can move, ascending, at most 100.
+    /// Their indices in ascending order, at most 100.
     pub unknowns: Vec<u32>,
-    /// How many can.
+    /// Their total number.
     pub count: usize,
-    /// A row that follows from the others, so that `b` cannot be chosen for it.
+    /// A row that depends linearly on the others.
     pub row: u32,
-    /// With an entry of its own at `(row, col)` the matrix leaves these unknowns no freedom.
+    /// Adding an entry at `(row, col)` removes this direction from the null space.
     pub col: u32,
-    /// What `b` has in that row beyond what the others leave for it; 0 where a solution exists.
+    /// The amount by which `b[row]` exceeds the value that the other rows imply. 0 if a solution exists.
     pub excess: f64,
 }
 
-/// What may be added to unknowns without any row noticing.
+/// The form of a null vector of `A`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -43,17 +42,17 @@ pub enum Freedom {
 }
 
 impl Undetermined {
-    /// Whether a solution exists, as far as these unknowns go.
+    /// Returns whether `b` is consistent in this part.
     pub fn is_balanced(&self) -> bool {
         self.excess == 0.0
     }
 
-    /// Whether this unknown is one of them. Of a large part only the first are listed, and others count as such.
+    /// Returns whether `unknown` may belong to this part. Always true if the list is truncated.
     pub fn may_move(&self, unknown: usize) -> bool {
         self.unknowns.binary_search(&(unknown as u32)).is_ok() || self.count > self.unknowns.len()
     }
 
-    /// What would give it one solution.
+    /// Returns a hint on how to make the solution unique.
     pub fn way_out(&self) -> String {
         let Self { row, col, excess, .. } = self;
         match self.is_balanced() {
@@ -77,7 +76,7 @@ impl fmt::Display for Undetermined {
 }
 
 impl Undetermined {
-    /// What it is, in a sentence that calls the unknowns by their names.
+    /// Describes the part in one sentence, calling each unknown `name(index)`.
     pub fn told(&self, name: impl Fn(u32) -> String) -> String {
         let Self { freedom, unknowns, count, row, col, excess } = self;
         let named = unknowns.iter().take(NAMED_MAX).map(|unknown| name(*unknown));

@@ -1,5 +1,4 @@
-//! A change of costs: edits of `b` and of entries of `A`. Owns what an edit means, what is wrong with
-//! one, and how deltas merge. What is held, and the changing of it, is the state's (`state.rs`).
+//! Updates: edits of `b` and of entries of `A`, their validation, and how they are merged.
 
 use std::fmt;
 
@@ -9,11 +8,13 @@ pub const FAULTS_MAX: usize = 64;
 /// The largest magnitude of a value that a live system holds.
 pub const VALUE_MAX: f64 = 1e30;
 
-/// What happens to a value.
+/// How an edit changes a value. See [`Update::edit_rhs`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Change {
+    /// Replaces the value.
     Set(f64),
+    /// Adds to the value.
     Add(f64),
 }
 
@@ -42,10 +43,18 @@ pub struct RhsPlace {
     pub row: usize,
 }
 
-/// Edits of `b` and of entries of `A` that count together or not at all.
+/// Edits of `b` and of entries of `A` that are applied atomically. Indices count from 0.
 ///
-/// Edits of one value take effect in their order, each seeing what the one before it left. Setting an
-/// entry to 0 deletes it; setting one that is not stored makes it.
+/// Edits of the same value take effect in order. Setting an entry of `A` to 0 deletes it, and editing one that is not
+/// stored creates it. To keep `A` symmetric, edit both `(i, j)` and `(j, i)` in one update.
+///
+/// ```
+/// use weir_solver::Update;
+///
+/// let update = Update::new().add_rhs(7, 0.5).set_entry(2, 3, -1.0).set_entry(3, 2, -1.0);
+/// let loads = (0..100).fold(Update::new(), |update, row| update.set_rhs(row, 1.0));
+/// assert_eq!((update.len(), loads.len()), (3, 100));
+/// ```
 #[derive(Debug, Clone, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Update {
@@ -168,11 +177,12 @@ impl Update {
         &self.entries
     }
 
-    /// Edits in all.
+    /// Returns the number of edits.
     pub fn len(&self) -> usize {
         self.rhs.len() + self.entries.len()
     }
 
+    /// Returns whether there are no edits.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -279,13 +279,6 @@ impl PathEngine {
         self.wear
     }
 
-    /// The largest part of its terms that cancelled in a pivot of the last factorisation: a growth of
-    /// rounding errors by about this much is to be feared.
-    #[cfg(test)]
-    pub fn cancellation(&self) -> f64 {
-        self.factor.cancellation
-    }
-
     /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
         let vectors = 8 * (self.y.len() + self.x.len() + self.u.len() + self.v.len());

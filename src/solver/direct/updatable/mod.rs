@@ -25,8 +25,6 @@ mod structure;
 mod tree;
 mod undo;
 
-pub use accuracy::Accuracy;
-pub use engine::{PathEngine, Reading};
+pub use engine::PathEngine;
 pub use plan::{PathForecast, PathLimits, PathPlan};
-pub use rank_one::EntryChange;
 pub use refusal::{ChangeRefusal, PathRefusal};

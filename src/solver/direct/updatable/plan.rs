@@ -44,7 +44,6 @@ pub struct PathForecast {
 pub struct PathPlan {
     pub(super) structure: Structure,
     forecast: PathForecast,
-    limits: PathLimits,
 }
 
 impl PathPlan {
@@ -84,7 +83,7 @@ impl PathPlan {
             return Err(PathRefusal::OutOfWorkBudget { flops, limit });
         }
         let structure = Structure::new(order, position, &graph, &runs);
-        Ok(Self { structure, forecast, limits })
+        Ok(Self { structure, forecast })
     }
 
     pub fn forecast(&self) -> PathForecast {

@@ -6,7 +6,7 @@ mod anew;
 mod background;
 mod estimate;
 mod healing;
-mod inquiry;
+pub(crate) mod inquiry;
 mod offering;
 mod rows;
 mod set_up;
@@ -38,7 +38,7 @@ use crate::types::options::{MethodName, Options};
 use crate::types::outcome::Work;
 use crate::types::update::{DeltaFault, EditFault, Update};
 pub use anew::SolvedAnew;
-pub use inquiry::{LiveInquiry, PUSH_ENTRIES_MAX};
+pub use inquiry::LiveInquiry;
 
 use crate::live::system::since::Since;
 use set_up::Pending;

@@ -2,6 +2,7 @@
 //! column, until none is left. Owns the order of the rows and when to stop; that it converges is the
 //! relaxation proof's word.
 
+#[cfg(test)]
 use crate::live::relax::relaxation_proof::{RelaxationProof, RelaxationRefusal};
 use crate::live::report::RelaxationEnd;
 use crate::live::system::LiveSystem;
@@ -58,6 +59,7 @@ impl LiveSystem {
     ///
     /// # Errors
     /// `relaxation_proof` is for another version of `A`; nothing was done.
+    #[cfg(test)]
     pub fn push(
         &mut self,
         relaxation_proof: &RelaxationProof,

@@ -10,6 +10,7 @@ pub enum Ground {
         margin: f64,
     },
     /// The `A`-norm of the error falls with every push.
+    #[cfg(test)]
     SymmetricPositiveDefinite,
 }
 
@@ -44,6 +45,7 @@ impl RelaxationProof {
         match ground {
             Ground::HMatrix { margin } if margin > 0.0 => Ok(Self { ground, version }),
             Ground::HMatrix { margin } => Err(RelaxationRefusal::NoMargin { margin }),
+            #[cfg(test)]
             Ground::SymmetricPositiveDefinite => Ok(Self { ground, version }),
         }
     }
@@ -51,12 +53,6 @@ impl RelaxationProof {
     #[cfg(test)]
     pub fn ground(&self) -> Ground {
         self.ground
-    }
-
-    /// The version of the matrix that it is for.
-    #[cfg(test)]
-    pub fn version(&self) -> u64 {
-        self.version
     }
 
     pub(crate) fn check(&self, held: u64) -> Result<(), RelaxationRefusal> {

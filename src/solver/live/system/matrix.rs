@@ -112,12 +112,6 @@ impl LiveMatrix {
         self.locate(row, col).1
     }
 
-    /// `A` as compressed rows, while no entry is outside them: see [`LiveMatrix::merge`].
-    #[cfg(test)]
-    pub fn rows(&self) -> Option<Rows<'_>> {
-        self.overlay.is_empty().then(|| self.stored_rows())
-    }
-
     /// Columns and values of a row: ascending, then what the overlay holds, ascending.
     pub fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
         let (cols, values) = self.stored_rows().row(row);

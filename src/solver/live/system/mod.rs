@@ -27,7 +27,6 @@ use crate::sparse::kernel::{self, upper_half};
 use crate::sparse::system::LinearSystem;
 use crate::types::update::{DeltaFault, Update};
 
-pub use measuring::Measurement;
 use measuring::Seen;
 
 /// Overlaid entries of a line that are counted to know its length.

@@ -4,8 +4,6 @@
 //! aggregates, coarse levels lose their stability under wind. With a wind of 2,000 on 270 × 270 cells BiCGStab then
 //! made no progress in 60 iterations; now it takes 7.
 
-use std::sync::Arc;
-
 use super::aggregation::{aggregate, thresholds};
 use super::coarsest::DenseFactor;
 use super::cycle;
@@ -61,6 +59,7 @@ pub struct Hierarchy {
     coarsest_x: Vec<f32>,
     sizes: Vec<LevelSize>,
     memory_bytes: u64,
+    #[cfg_attr(not(test), expect(dead_code))]
     peak_bytes: u64,
 }
 
@@ -285,12 +284,6 @@ impl Hierarchy {
                 *z = f64::from(coarsest_x[i]) * scale[i] * up;
             }
         }
-    }
-
-    /// n.
-    #[cfg(test)]
-    pub fn order(&self) -> usize {
-        self.scale.len()
     }
 
     /// The levels from `A` down.

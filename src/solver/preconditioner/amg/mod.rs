@@ -19,6 +19,6 @@ mod memory;
 mod prolongation;
 mod refusal;
 
-pub use hierarchy::{Hierarchy, LevelSize};
+pub use hierarchy::Hierarchy;
 pub use level_matrix::Symmetry;
 pub use refusal::AmgRefusal;

@@ -1,14 +1,9 @@
 //! Live systems that are changed through singular, unbalanced and badly scaled ones: after each change the session
 //! says what a new one says of the same system.
 
-use std::time::Duration;
-
 use super::{assert_solved, connect, largest, solve};
-use crate::advanced::analysis::Analysis;
 use crate::advanced::{Outcome, SolverExt, StepReport};
-use crate::cold::Engine;
 use crate::tests::support::{Dense, Draws, Live, system_of};
-use crate::types::outcome::Step;
 use crate::types::timer::StepTimer;
 use crate::{Change, Options, Update};
 

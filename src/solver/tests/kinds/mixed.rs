@@ -1,7 +1,5 @@
 //! Systems that are singular in several ways at once, and others that only look so.
 
-use std::sync::atomic::Ordering;
-
 use super::{connect, solve};
 use crate::advanced::Outcome;
 use crate::advanced::analysis::Analysis;

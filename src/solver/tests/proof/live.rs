@@ -5,16 +5,13 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
 use super::{exact, grid};
-use crate::advanced::analysis::Analysis;
 use crate::advanced::draws::{below, signed, uniform};
 use crate::advanced::entries::{
     Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, InquiryOptions, Patience,
 };
 use crate::advanced::{EngineName, LinearSystem};
-use crate::cold::Engine;
-use crate::live::engine::PUSH_ENTRIES_MAX;
+use crate::live::engine::inquiry::PUSH_ENTRIES_MAX;
 use crate::tests::support::{Live, solve, system_of};
-use crate::types::outcome::Step;
 use crate::{Change, MethodName, Options, Update, gallery};
 
 fn options(accuracy: Accuracy) -> InquiryOptions {

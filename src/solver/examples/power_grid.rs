@@ -1,0 +1,61 @@
+//! DC power flow on the European transmission grid (9,241 buses) while its loads change and a line trips.
+//!
+//! `A` is the susceptance matrix, `b` the power injected at each bus in per unit, and `x` the voltage angles in radians.
+//!
+//! Run it with `cargo run --release -p weir-solver --example power_grid`.
+
+use std::error::Error;
+use std::time::Instant;
+
+use weir_solver::{Options, Solver, Update, sprs};
+
+const GRID: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios/systems/case9241pegase");
+const BUS: usize = 100;
+const CHANGES: u32 = 1_000;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let a = sprs::io::read_matrix_market::<f64, usize, _>(format!("{GRID}.mtx"))?;
+    let mut solver = Solver::new(a, read_vector(&format!("{GRID}_b.mtx"))?, Options::default())?;
+    solver.settle()?;
+    report("base case", &mut solver);
+
+    // Each change moves 1 MW of load (0.01 per unit) from one bus to another.
+    let (buses, start) = (solver.order(), Instant::now());
+    for change in 0..CHANGES as usize {
+        let (from, to) = (change * 7_919 % buses, change * 104_729 % buses);
+        solver.apply(&Update::new().add_rhs(from, 0.01).add_rhs(to, -0.01))?;
+        solver.settle()?;
+    }
+    println!("{CHANGES} load changes, {:.0?} each", start.elapsed() / CHANGES);
+    report("after the load changes", &mut solver);
+
+    // A line between two buses contributes four entries to A.
+    let a = solver.matrix();
+    let row = a.outer_view(BUS).ok_or("no such bus")?;
+    let (other, &entry) = row.iter().find(|(col, _)| *col != BUS).ok_or("the bus has no line")?;
+    let outage = Update::new()
+        .set_entry(BUS, other, 0.0)
+        .set_entry(other, BUS, 0.0)
+        .add_entry(BUS, BUS, entry)
+        .add_entry(other, other, entry);
+    solver.apply(&outage)?;
+    match solver.settle() {
+        Ok(()) => report(&format!("without line {BUS}-{other}"), &mut solver),
+        // An outage that cuts off a load leaves a system without a solution. The error names the island.
+        Err(error) if !error.undetermined().is_empty() => println!("{error:#}"),
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
+fn report(label: &str, solver: &mut Solver) {
+    let (angle, bound) = solver.entry(BUS).expect("the grid has this bus");
+    println!("{label}: the angle at bus {BUS} is {angle:.6} rad ± {bound}");
+}
+
+/// Reads a dense Matrix Market vector.
+fn read_vector(path: &str) -> Result<Vec<f64>, Box<dyn Error>> {
+    let text = std::fs::read_to_string(path)?;
+    let values = text.lines().filter(|line| !line.starts_with('%')).skip(1);
+    Ok(values.map(str::parse).collect::<Result<_, _>>()?)
+}
