@@ -455,7 +455,8 @@ mod tests {
         weir_solver::advanced::Rows::of(&matrix).product(&vec![1.0; n], &mut rhs);
         let system = LinearSystem::new(matrix, rhs).unwrap();
         let analysis = Analysis::of(&system);
-        let options = Options { method: MethodName::Jacobi, ..Options::default() };
+        let options =
+            Options { method: MethodName::Jacobi, update_tolerance: 0.0, ..Options::default() };
         let mut guess = vec![1.0; n];
         guess[n / 2] += 1e-6;
         let solver = Solver::open(system, analysis, Some(guess), options, Mode::Live).unwrap();

@@ -90,7 +90,7 @@ fn files_of_a_layer_do_not_name_each_other_in_circles() {
             if is_crate { "crate::".to_owned() } else { format!("crate::{}::", source.layer) };
         // The one allowed cycle: method selection searches for a bound, and that search solves a system.
         let is_allowed =
-            |named: &str| source.path.ends_with("solver/method/hybrid.rs") && named == "bounds";
+            |named: &str| source.path.ends_with("solver/bounds/search.rs") && named == "cold";
         let named = names_after(code, &prefix).into_iter();
         let others = named.filter(|named| **named != own && !is_allowed(named)).map(str::to_owned);
         names.entry((source.layer.clone(), own.clone())).or_default().extend(others);

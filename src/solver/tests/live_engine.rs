@@ -220,7 +220,7 @@ fn every_engine_alone_settles_what_it_offers() {
             model.set_rhs(&mut delta, row, draws.number());
             let (row, value) = (draws.below(60), 0.01 * draws.number());
             model.set_entry(&mut delta, row, draws.below(60), value);
-            live.apply(&delta).expect("what the model holds is held");
+            live.edit(&delta).expect("what the model holds is held");
             assert!(live.offers().iter().any(|offer| offer.engine == engine), "{engine}");
             let end = settle_by(&mut live, engine, 10_000);
             assert_eq!(end, LiveEnd::Settled, "{engine}, step {step}");
@@ -244,7 +244,7 @@ fn crowds_are_settled_by_their_norm_and_what_they_leave_is_served_with_the_next_
         for row in 0..count {
             model.set_rhs(&mut delta, row, draws.number());
         }
-        live.apply(&delta).unwrap();
+        live.edit(&delta).unwrap();
         assert!(!live.is_settled(), "round {round}");
         loop {
             let end = live.work(EngineName::Relaxation, 1).end;
@@ -317,7 +317,7 @@ fn forced(method: MethodName, edits: &[(usize, usize, f64)]) -> LiveEnd {
     for &(row, col, value) in edits {
         delta.edit_entry(row, col, Change::Set(value), None);
     }
-    live.apply(&delta).unwrap();
+    live.edit(&delta).unwrap();
     let end = settle_by(&mut live, EngineName::Iteration, 1_000_000);
     assert!(live.offers().iter().all(|offer| offer.engine != EngineName::Iteration));
     // What is mended is taken up again.
@@ -326,7 +326,7 @@ fn forced(method: MethodName, edits: &[(usize, usize, f64)]) -> LiveEnd {
         let value = if row == col { 4.0 } else { -1.0 };
         mended.edit_entry(row, col, Change::Set(value), None);
     }
-    live.apply(&mended).unwrap();
+    live.edit(&mended).unwrap();
     assert_eq!(settle_by(&mut live, EngineName::Iteration, 1_000_000), LiveEnd::Settled);
     end
 }
@@ -503,7 +503,7 @@ fn factors_and_preconditioners_that_wear_out_change_no_answer() {
                     model.set_entry(&mut delta, row, row, grown);
                 }
             }
-            live.apply(&delta).unwrap();
+            live.edit(&delta).unwrap();
             let end = settle_by(&mut live, EngineName::Iteration, 20_000);
             assert_eq!(end, LiveEnd::Settled, "{method}, step {step}");
             check_settled(&mut live, &model, 1e-8, &format!("{method}, step {step}"));
@@ -521,7 +521,7 @@ fn growth_of_the_matrix_is_bounded() {
         for col in 0..100 {
             let mut delta = Update::default();
             delta.edit_entry(row, col, Change::Add(1e-6), None);
-            if let Err(faults) = live.apply(&delta) {
+            if let Err(faults) = live.edit(&delta) {
                 refused = Some(faults[0].fault);
                 break 'all;
             }
@@ -545,7 +545,7 @@ fn changes_on_the_way_of_a_method_are_worked_in_by_its_next_run() {
             let row = draws.below(model.b.len());
             let value = model.b[row] + draws.number();
             model.set_rhs(&mut delta, row, value);
-            live.apply(&delta).unwrap();
+            live.edit(&delta).unwrap();
         }
         // One iteration at a time.
         is_settled = live.work(EngineName::Iteration, 1).end == LiveEnd::Settled;

@@ -7,6 +7,7 @@ use crate::advanced::analysis::Analysis;
 use crate::advanced::{DeltaFault, Diagnosis, LinearSystem, LiveStop, Outcome, Refusal};
 use crate::cold::Engine;
 use crate::live::engine::LiveEngine;
+use crate::live::system::Applied;
 use crate::phase::Phase;
 use crate::types::outcome::Step;
 use crate::{Matrix, Options, Solver, Status, Update};
@@ -78,6 +79,12 @@ impl Live {
             Diagnosis::Update(faults) => faults.clone(),
             _ => panic!("{error:?}"),
         })
+    }
+
+    /// Applies an update to the engine alone, for a test that runs strategies directly. [`Solver::apply`] would leave a
+    /// small system without a proven bound to a solve from scratch.
+    pub fn edit(&mut self, update: &Update) -> Result<Applied, Vec<DeltaFault>> {
+        LiveEngine::apply(self, update)
     }
 
     /// Works until the solver is idle. Returns the reason if the system is not settled.

@@ -1,6 +1,8 @@
 //! Live systems that are changed through singular, unbalanced and badly scaled ones: after each change the session
 //! says what a new one says of the same system.
 
+use std::time::Duration;
+
 use super::{assert_solved, connect, largest, solve};
 use crate::advanced::{Outcome, SolverExt, StepReport};
 use crate::tests::support::{Dense, Draws, Live, system_of};
@@ -13,8 +15,12 @@ fn set_ups_until_idle(live: &mut Live) -> usize {
     solver.replan();
     let mut set_ups = 0;
     while solver.next().is_some() {
-        let step = solver.advance(&mut timer);
-        assert!(!matches!(step, StepReport::Detached(_)), "small setups are not detached");
+        let step = match solver.advance(&mut timer) {
+            StepReport::Detached(job) => {
+                solver.take_over(Ok(job.run()), Duration::ZERO, &mut timer)
+            }
+            step => step,
+        };
         set_ups += usize::from(matches!(step, StepReport::Prepared { .. }));
     }
     set_ups

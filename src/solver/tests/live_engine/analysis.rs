@@ -7,7 +7,7 @@ use crate::advanced::SetUpJob;
 fn set(live: &mut Live, model: &mut Model, row: usize, col: usize, value: f64) {
     let mut delta = Update::default();
     model.set_entry(&mut delta, row, col, value);
-    live.apply(&delta).expect("what the model holds is held");
+    live.edit(&delta).expect("what the model holds is held");
 }
 
 fn is_offered(live: &Live) -> bool {

@@ -15,7 +15,7 @@ fn change_values(live: &mut Live, model: &mut Model, draws: &mut Draws, count: u
         model.set_rhs(&mut delta, row, value);
         let grown = model.a[row][row] * (1.0 + 0.2 * added.abs());
         model.set_entry(&mut delta, row, row, grown);
-        live.apply(&delta).expect("what the model holds is held");
+        live.edit(&delta).expect("what the model holds is held");
     }
 }
 
@@ -197,7 +197,7 @@ fn a_storm_that_sinks_every_witness_pays_for_few() {
             let row = draws.below(144);
             let value = if round % 2 == 0 { 2.0 } else { 4.0 };
             model.set_entry(&mut delta, row, row, value);
-            live.apply(&delta).unwrap();
+            live.edit(&delta).unwrap();
             changes += 1;
         }
         if let Some(job) = job {
@@ -209,7 +209,7 @@ fn a_storm_that_sinks_every_witness_pays_for_few() {
     for row in 0..144 {
         let mut delta = Update::default();
         model.set_entry(&mut delta, row, row, 4.5);
-        live.apply(&delta).unwrap();
+        live.edit(&delta).unwrap();
     }
     while let Some(job) = live.detach(EngineName::Relaxation) {
         take_over(&mut live, job.run());
@@ -233,7 +233,7 @@ fn a_witness_that_comes_home_is_one_of_the_matrix_as_it_is() {
             let mut delta = Update::default();
             let halved = 0.2 * model.a[60][60];
             model.set_entry(&mut delta, 60, 60, halved);
-            live.apply(&delta).unwrap();
+            live.edit(&delta).unwrap();
         }
         let description = take_over(&mut live, job.run());
         let what = format!("{changed} changed, {description}");
@@ -278,7 +278,7 @@ fn what_a_method_is_given_for_an_older_matrix_serves_the_present_one() {
                 let (row, col) = (draws.below(150), 150 + draws.below(150));
                 model.set_entry(&mut delta, row, col, -0.1);
                 model.set_entry(&mut delta, col, row, -0.1);
-                live.apply(&delta).unwrap();
+                live.edit(&delta).unwrap();
             }
             take_over(&mut live, job.run());
         }
@@ -304,7 +304,7 @@ fn a_stale_factor_is_renewed_when_going_on_would_take_longer() {
             }
         }
     }
-    live.apply(&delta).unwrap();
+    live.edit(&delta).unwrap();
     let mut renewed = None;
     for call in 0..40 {
         let offers = live.offers();

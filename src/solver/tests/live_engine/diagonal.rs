@@ -25,7 +25,7 @@ fn check_follows(method: MethodName, seed: u64) {
             let grown = own[row] * 10f64.powf(1.5 + 1.5 * draws.number());
             let mut delta = Update::default();
             model.set_entry(&mut delta, row, row, grown);
-            live.apply(&delta).expect("what the model holds is held");
+            live.edit(&delta).expect("what the model holds is held");
             if draws.below(2) == 0 {
                 set_ups += u32::from(matches!(
                     live.work(EngineName::Iteration, 1).end,

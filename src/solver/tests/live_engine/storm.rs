@@ -28,7 +28,7 @@ impl History {
         b[row] += added;
         let mut delta = Update::default();
         delta.edit_rhs(row, Change::Set(b[row]), None);
-        live.apply(&delta).unwrap();
+        live.edit(&delta).unwrap();
         self.a.push(Rc::clone(&self.a[self.last()]));
         self.b.push(b);
     }
@@ -40,7 +40,7 @@ impl History {
             a[row][col] = value;
             delta.edit_entry(row, col, Change::Set(value), None);
         }
-        live.apply(&delta).unwrap();
+        live.edit(&delta).unwrap();
         self.b.push(self.b[self.last()].clone());
         self.a.push(Rc::new(a));
     }
