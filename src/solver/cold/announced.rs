@@ -58,7 +58,7 @@ impl Engine {
         self.accuracy();
         self.method = self.choice.method();
         self.iterate = Iterate { x, r: vec![], norm, is_true: true };
-        (self.scaled, self.best, self.announced, self.watch) = (None, None, None, None);
+        (self.scaled, self.best, self.announced, self.monitor.watch) = (None, None, None, None);
     }
 
     /// Rows of the system as it was given, looked at afresh with the `x` that

@@ -34,6 +34,6 @@ impl Engine {
             let (problem, _, iterate) = self.parts();
             iterate.measure(&problem);
         }
-        self.measured_norm = self.iterate.norm;
+        self.monitor.measured_norm = self.iterate.norm;
     }
 }

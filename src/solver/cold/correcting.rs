@@ -18,15 +18,16 @@ impl Engine {
         std::mem::take(&mut self.gap)
     }
 
-    /// The residual was `tracked` and is measured now. One pass more where they differ by more than a
+    /// The residual was `tracked` for `iterations` and is measured now. One pass more where they differ by more than a
     /// method loses on its way.
-    pub(super) fn note_gap(&mut self, tracked: f64) {
+    pub(super) fn note_gap(&mut self, tracked: f64, iterations: u64) {
         // Rows that were set aside are measured as 0, and tracked as they are.
         if !self.row_limits.is_empty() {
             return;
         }
-        let iterations = self.iteration - self.measured_at + 1;
-        let way = Loss { peak: std::mem::replace(&mut self.peak, self.iterate.norm), iterations };
+        let iterations = iterations + 1;
+        let way =
+            Loss { peak: std::mem::replace(&mut self.monitor.peak, self.iterate.norm), iterations };
         let scale = tracked.max(self.threshold());
         let limit = || residual::rounding_limit(&self.problem(), &self.iterate.x);
         let excess = way.excess((tracked, self.iterate.norm), scale, limit);
@@ -165,9 +166,9 @@ impl Engine {
             self.forget_set_up();
             self.method = self.fresh_method();
         }
-        self.measured_at = self.iteration;
-        self.measured_norm = self.iterate.norm;
-        (self.gap, self.peak) = (0.0, self.iterate.norm);
+        self.monitor.measured_at = self.iteration;
+        self.monitor.measured_norm = self.iterate.norm;
+        (self.gap, self.monitor.peak) = (0.0, self.iterate.norm);
         self.claims = FalseClaims::default();
         self.keep_best();
         self.begin_watch();

@@ -105,7 +105,7 @@ impl Engine {
         self.choice.take(next);
         self.method = self.fresh_method();
         self.claims = FalseClaims::default();
-        (self.gap, self.peak) = (0.0, self.iterate.norm);
+        (self.gap, self.monitor.peak) = (0.0, self.iterate.norm);
         self.keep_best();
         self.begin_watch();
         Step::Switched(MethodSwitch { from, to, cause, reason })

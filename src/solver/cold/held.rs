@@ -297,7 +297,7 @@ impl Engine {
         self.closeness = 1.0;
         self.row_limits.clear();
         self.reset_to_zero();
-        self.measured_norm = self.iterate.norm;
+        self.monitor.measured_norm = self.iterate.norm;
         self.keep_best();
         self.begin_watch();
     }

@@ -1,9 +1,7 @@
-//! The numeric state of one session: system, `x`, residual and method, as one owned value that
-//! travels between a session and a worker. Nothing in it is shared.
+//! The cold solve: from a system and an initial guess to a solution, one step at a time.
 //!
-//! Owns when a solve ends and what it may claim. A method reports a tracked residual; convergence is
-//! claimed only for a residual measured as `b − A x` and looked at row by row. It is also measured every
-//! [`MEASURE_INTERVAL`] iterations and whenever the tracked norm has fallen by [`MEASURE_FALL`].
+//! A method reports a tracked residual. Convergence is claimed only for a residual that was measured as `b − A x` and
+//! checked row by row.
 
 mod accuracy;
 mod announced;
@@ -33,6 +31,7 @@ use crate::cold::held::{Held, Released, Worked};
 use crate::cold::midway::Midway;
 use crate::cold::scaling::{ScaledArrays, Scaling};
 use crate::method::choice::Choice;
+use crate::method::monitor::Monitor;
 use crate::method::watch::{Outlook, Watch};
 use crate::method::{Method, hybrid};
 use crate::sparse::iterate::{Advance, Iterate, Problem};
@@ -48,12 +47,6 @@ pub use crate::method::choice::Selection;
 pub(crate) use accuracy::SUSPECT_JUDGED_MAX;
 pub(crate) use handover::Handover;
 pub use other_methods::OtherMethods;
-
-/// Iterations between two measurements of the residual.
-pub const MEASURE_INTERVAL: u64 = 50;
-
-/// The residual is measured early when its tracked norm has fallen to this fraction of the measured one.
-pub const MEASURE_FALL: f64 = 1e-10;
 
 /// A solve that can be stopped and taken up again between any two steps.
 #[derive(Debug)]
@@ -73,15 +66,11 @@ pub struct Engine {
     best: Option<Best>,
     /// What the caller sees, where it is not the iterate itself.
     announced: Option<Announced>,
-    watch: Option<Watch>,
+    monitor: Monitor,
     iteration: u64,
-    measured_at: u64,
-    measured_norm: f64,
     claims: FalseClaims,
     /// How far the tracked norm was off at most, since somebody asked.
     gap: f64,
-    /// The largest tracked norm since it was measured.
-    peak: f64,
     /// What each row of the system should hold.
     digests: Vec<RowDigest>,
     /// Why `direct` failed, where `hybrid` went on without it.
@@ -223,13 +212,10 @@ impl Engine {
             iterate: Iterate { x, r: vec![], norm: f64::INFINITY, is_true: false },
             best: None,
             announced: None,
-            watch: None,
+            monitor: Monitor::new(None, f64::INFINITY),
             iteration: 0,
-            measured_at: 0,
-            measured_norm: f64::INFINITY,
             claims: FalseClaims::default(),
             gap: 0.0,
-            peak: 0.0,
             digests,
             factorisation_failed: None,
             has_tried_fallback: false,
@@ -264,7 +250,7 @@ impl Engine {
             return Step::Finished(outcome.clone());
         }
         self.announced = None;
-        if self.watch.is_none() {
+        if self.monitor.watch.is_none() {
             self.begin();
         }
         if let Some(step) = self.settle_claim() {
@@ -324,7 +310,8 @@ impl Engine {
     fn begin_watch(&mut self) {
         let patience = self.method.patience(self.system.order());
         let norm = self.iterate.norm;
-        self.watch = Some(Watch::new(self.choice.candidate.method, patience, self.iteration, norm));
+        self.monitor.watch =
+            Some(Watch::new(self.choice.candidate.method, patience, self.iteration, norm));
     }
 
     /// Checks a tracked norm below the threshold against a measured one.
@@ -373,31 +360,36 @@ impl Engine {
         if !iterate.is_true {
             let tracked = iterate.norm;
             iterate.measure(&problem);
-            self.note_gap(tracked);
+            self.note_gap(tracked, self.iteration - self.monitor.measured_at);
         }
-        self.measured_at = self.iteration;
-        self.measured_norm = self.iterate.norm;
+        self.monitor.measured_at = self.iteration;
+        self.monitor.measured_norm = self.iterate.norm;
     }
 
     fn after_iteration(&mut self, mut work: Work) -> Step {
         self.iteration += 1;
-        self.peak = self.peak.max(self.iterate.norm);
         self.note_midway();
-        if self.measurement_is_due() {
-            work += self.system.product_work();
-            self.replace_residual();
-        }
         let outlook = Outlook {
             iteration: self.iteration,
             iterations_left: self.choice.options.iterations_max.saturating_sub(self.iteration),
             threshold: self.threshold(),
         };
+        let limits = (self.choice.options.memory_bytes_max, &self.unwanted);
+        let Outlook { iteration, threshold, .. } = outlook;
+        let problem = problem(&self.system, self.scaled.as_ref(), threshold, iteration, limits);
+        let problem = Problem { row_limits: &self.row_limits, ..problem };
+        let check =
+            self.monitor.after_iteration(&problem, &mut self.method, &mut self.iterate, outlook);
+        if let Some((tracked, iterations)) = check.replaced {
+            self.note_gap(tracked, iterations);
+        }
+        if let Some(measurement) = check.measurement {
+            work += measurement;
+            self.keep_best();
+        }
         let norm = self.iterate.norm;
-        // A factorisation knows by itself when it is done.
-        let is_watched = !self.choice.is_direct();
-        let watch = self.watch.as_mut().filter(|_| is_watched);
-        let alarm = watch.and_then(|watch| watch.observe(norm, outlook));
-        if let Some(reason) = alarm
+        // A factorization decides by itself when it is done.
+        if let Some(reason) = check.alarm.filter(|_| !self.choice.is_direct())
             && (self.aim < 1.0 || self.may_fall_back() || !self.is_only_slow(&reason))
         {
             let reason = self.in_callers_scale(reason);
@@ -418,35 +410,9 @@ impl Engine {
     /// residual still improves, however slowly.
     fn is_only_slow(&self, reason: &StopReason) -> bool {
         hybrid::certain(&self.analysis, &self.choice.candidate, &self.choice.options)
-            && !self.watch.as_ref().is_some_and(Watch::is_stuck)
+            && !self.monitor.watch.as_ref().is_some_and(Watch::is_stuck)
             && self.iterate.norm.is_finite()
             && self.precision_limit(reason).is_none()
-    }
-
-    fn measurement_is_due(&self) -> bool {
-        let norm = self.iterate.norm;
-        if self.method.holds_back() || !norm.is_finite() {
-            return false;
-        }
-        // A method that sweeps over rows tracks those that were set aside, too.
-        let interval =
-            if self.row_limits.is_empty() { MEASURE_INTERVAL } else { MEASURE_INTERVAL / 5 };
-        let scheduled = self.iteration >= self.measured_at + interval;
-        scheduled || (!self.iterate.is_true && norm < MEASURE_FALL * self.measured_norm)
-    }
-
-    /// Measures `r` in place of the tracked one and remembers the state if it is the best so far.
-    fn replace_residual(&mut self) {
-        if !self.iterate.is_true || !self.row_limits.is_empty() {
-            let (problem, method, iterate) = self.parts();
-            let tracked = iterate.norm;
-            iterate.measure(&problem);
-            method.residual_replaced();
-            self.note_gap(tracked);
-        }
-        self.measured_at = self.iteration;
-        self.measured_norm = self.iterate.norm;
-        self.keep_best();
     }
 
     /// Whether a row of the caller's system holds what the solve was opened with.

@@ -44,7 +44,7 @@ impl Engine {
         } else {
             self.measure_guess();
         }
-        self.measured_norm = self.iterate.norm;
+        self.monitor.measured_norm = self.iterate.norm;
         self.keep_best();
     }
 

@@ -80,7 +80,7 @@ impl Engine {
         let (problem, _, iterate) = self.parts();
         iterate.measure(&problem);
         self.best = None;
-        self.measured_norm = self.iterate.norm;
+        self.monitor.measured_norm = self.iterate.norm;
         self.keep_best();
         self.begin_course();
         self.begin_watch();

@@ -9,6 +9,7 @@ mod gauss_seidel;
 mod gmres;
 pub(crate) mod hybrid;
 mod jacobi;
+pub(crate) mod monitor;
 pub(crate) mod neighbourhood;
 mod pace;
 pub(crate) mod snapshot;

@@ -8,13 +8,11 @@ use crate::live::system::{EntryChange, LiveSystem};
 use crate::live::warm::Aim;
 use crate::live::warm::start_snapshot::StartSnapshot;
 use crate::method::Method;
+use crate::method::monitor::Monitor;
 use crate::method::watch::{Outlook, Watch};
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::types::options::MethodName;
 use crate::types::outcome::{StopReason, Work};
-
-/// Iterations between two measurements on the way.
-const MEASURE_INTERVAL: u64 = 50;
 
 /// A method on its way. 24 bytes a row, and what [`Departure`] keeps of changes of `A`.
 #[derive(Debug)]
@@ -31,10 +29,8 @@ pub(crate) struct IterationRun {
 #[derive(Debug)]
 pub(crate) struct Course {
     pub iterate: Iterate,
-    watch: Watch,
+    monitor: Monitor,
     iterations: u64,
-    /// The largest tracked norm.
-    peak: f64,
 }
 
 /// What a run came to.
@@ -75,8 +71,9 @@ impl IterationRun {
         // Kept residuals are true up to the rounding that their keeper accounts for.
         let iterate = Iterate { x, r, norm, is_true: true };
         let watch = Watch::new(method, patience, 0, norm);
+        let monitor = Monitor { peak: norm, ..Monitor::new(Some(watch), norm) };
         Self {
-            course: Course { iterate, watch, iterations: 0, peak: norm },
+            course: Course { iterate, monitor, iterations: 0 },
             start: StartSnapshot::of(live, aim.version, aim.threshold),
             norm_at_start: norm,
             target: aim.target,
@@ -125,7 +122,7 @@ impl IterationRun {
     /// An `x` that `is_refined` for the current system is always taken: at the rounding floor, norms are noise.
     pub fn end_run(self, live: &mut LiveSystem, is_refined: bool) -> RunEnd {
         let norm_before = live.residual_norm();
-        let Course { iterate, iterations, peak, .. } = self.course;
+        let Course { iterate, iterations, monitor } = self.course;
         let fall = self.norm_at_start / iterate.norm;
         let mut run_end = RunEnd {
             norm: norm_before,
@@ -143,7 +140,7 @@ impl IterationRun {
         }
         run_end.norm = live.residual_norm();
         if !self.has_changed {
-            live.note_run_end(&iterate, Loss { peak, iterations });
+            live.note_run_end(&iterate, Loss { peak: monitor.peak, iterations });
         }
         run_end.is_refined = is_refined && !self.has_changed;
         run_end.is_better = run_end.is_refined || run_end.norm < norm_before;
@@ -174,16 +171,9 @@ impl Course {
         iterations_left: u64,
     ) -> Result<Work, StopReason> {
         self.iterations += 1;
-        self.peak = self.peak.max(self.iterate.norm);
-        let mut work = Work::default();
-        let is_due = self.iterations.is_multiple_of(MEASURE_INTERVAL);
-        if is_due && !self.iterate.is_true && !method.holds_back() {
-            self.iterate.measure(problem);
-            method.residual_replaced();
-            work = problem.product_work();
-        }
         let (iteration, threshold) = (self.iterations, problem.threshold);
         let outlook = Outlook { iteration, iterations_left, threshold };
-        self.watch.observe(self.iterate.norm, outlook).map_or(Ok(work), Err)
+        let check = self.monitor.after_iteration(problem, method, &mut self.iterate, outlook);
+        check.alarm.map_or(Ok(check.measurement.unwrap_or_default()), Err)
     }
 }
