@@ -42,7 +42,7 @@ pub(crate) fn for_stop(reason: &StopReason, others: OtherMethods) -> Option<Stri
         ),
         StopReason::Inconsistent { way_out, .. } => Some(way_out.clone()),
         StopReason::Corrupted { .. } => Some(
-            "open the session again with the system as it should be, and check this machine's memory"
+            "load the system again, and check this machine's memory"
                 .to_owned(),
         ),
         StopReason::OutOfMemoryBudget { needed_bytes, .. } => {
@@ -82,12 +82,11 @@ fn for_other_methods(others: OtherMethods) -> Option<String> {
 
 /// Returns the hint for a version of a live system that no strategy solves. `asked` is the requested method.
 pub(crate) fn for_live_stop(stop: &LiveStop, asked: MethodName) -> String {
-    let change = "change the system again: the session goes on, and tries anew with every change";
+    let change = "update the system again: every update starts a new attempt";
     let hybrid = match asked {
         MethodName::Hybrid => None,
         _ => Some(
-            "try a session with method `hybrid`, which goes on with another method where one fails; it was not \
-             tried on this system"
+            "try method `hybrid`, which switches to another method when one fails; it was not tried on this system"
                 .to_owned(),
         ),
     };
