@@ -28,7 +28,7 @@ pub struct Claim {
     pub order: usize,
     /// `tolerance · ‖b‖₂`.
     pub residual_threshold: f64,
-    /// By which each row is judged, too: see [`solved`].
+    /// By which each row is judged, too: see [`row_limit`].
     pub tolerance: f64,
     /// `‖x‖∞`.
     pub x_max: f64,

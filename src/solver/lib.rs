@@ -68,6 +68,10 @@ mod sparse;
 mod tests;
 mod types;
 
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+struct Readme;
+
 // Lets `tests/oracle.rs` name this crate as the server's tests do.
 #[cfg(test)]
 extern crate self as weir_solver;

@@ -86,7 +86,7 @@ pub struct Symmetry {
 }
 
 impl Symmetry {
-    /// Symmetric, or asymmetric by no more than [`SYMMETRY_ROUNDING`] in any pair.
+    /// Symmetric, or asymmetric by no more than 1e-12, relatively, in any pair.
     pub fn up_to_rounding(&self) -> bool {
         self.relative_difference_max <= SYMMETRY_ROUNDING
     }

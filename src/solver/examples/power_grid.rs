@@ -4,6 +4,8 @@
 //!
 //! Run it with `cargo run --release -p weir-solver --example power_grid`.
 
+#![allow(clippy::disallowed_methods, reason = "the example times itself")]
+
 use std::error::Error;
 use std::time::Instant;
 

@@ -50,18 +50,18 @@ pub struct Offer {
     pub set_up: Work,
     /// The least that is worth asking for at a time.
     pub step: Work,
-    /// Of the system that it is for: [`LiveEngine::version`](super::LiveEngine::version).
+    /// Of the system that it is for: [`Solver::version`](crate::Solver::version).
     pub version: u64,
 }
 
-/// What one call of [`LiveEngine::work`](super::LiveEngine::work) did.
+/// What one call of [`LiveEngine::work`](super::engine::LiveEngine::work) did.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LiveWork {
     pub work: Work,
     pub end: LiveEnd,
 }
 
-/// Why a call of [`LiveEngine::work`](super::LiveEngine::work) ended.
+/// Why a call of [`LiveEngine::work`](super::engine::LiveEngine::work) ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LiveEnd {
     /// `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`.
@@ -135,7 +135,7 @@ pub enum LiveRefusal {
 /// A version of the system that `x` is known to solve.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Settlement {
-    /// [`LiveEngine::version`](super::LiveEngine::version) at that time.
+    /// [`Solver::version`](crate::Solver::version) at that time.
     pub version: u64,
     /// At least `‖b − A x‖₂` of that version; where it is not the present one, rounding is included.
     pub residual_norm: f64,

@@ -163,8 +163,8 @@ fn small_budgets_and_other_threads_give_the_same_bits_as_settle() {
             assert_eq!(whole.solution(), sliced.solution());
             let update = Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25);
             whole.apply(&update).unwrap();
-            let moved = std::thread::spawn(move || sliced.apply(&update).map(|_| sliced));
-            sliced = moved.join().unwrap().unwrap();
+            let apply = move || sliced.apply(&update).map(|_| sliced);
+            sliced = std::thread::scope(|scope| scope.spawn(apply).join()).unwrap().unwrap();
         }
         assert!(calls > 6, "{method}: the budget ended only {calls} calls");
     }

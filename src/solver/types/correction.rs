@@ -14,7 +14,7 @@ pub const DAMPING: f64 = 0.8;
 pub enum Correction {
     /// The residual is measured afresh, and the method goes on from it with what it has set up.
     Measure,
-    /// The weight of the steps times [`DAMPING`].
+    /// The weight of the steps times 0.8.
     Damp,
     /// Starts again from the present `x` with ILU, or with a set-up made anew where there was one.
     Precondition,
