@@ -12,14 +12,14 @@ ready=$(benches/peers/install.sh)
 python=$(awk -F'\t' '$1 == "python" {print $2}' <<<"$ready")
 petsc=$(awk -F'\t' '$1 == "petsc" {print $2}' <<<"$ready")
 
-bench=$(cargo bench --locked --no-run --bench cold_solve --message-format=json 2>/dev/null |
+bench=$(cargo bench --locked --no-run --bench solver --message-format=json 2>/dev/null |
   python3 -c 'import json, sys
 for line in sys.stdin:
     message = json.loads(line)
-    if message.get("target", {}).get("name") == "cold_solve" and message.get("executable"):
+    if message.get("target", {}).get("name") == "solver" and message.get("executable"):
         print(message["executable"])')
 
 if [ ! -f "$work/systems/g.mtx" ]; then
-  "$bench" --write "$work/systems"
+  "$bench" write "$work/systems"
 fi
 "$python" benches/peers/race.py --weir "$bench" --systems "$work/systems" ${petsc:+--petsc "$petsc"} "$@"

@@ -1,271 +1,278 @@
-//! A weir on this machine and a client of it: real loopback HTTP.
+//! A minimal blocking HTTP/1.1 client, which leaves most of the machine to the server.
+#![allow(dead_code, reason = "each target uses a part")]
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
-use weir::http::server::{HttpConfig, serve};
-use weir::ids::NodeId;
-use weir::node::Node;
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::SeedableRng;
+use serde_json::{Value, json};
 use weir::protocol::request_text::json_request;
-use weir::runtime::clock::Clock;
-use weir::runtime::config::NodeConfig;
-use weir::runtime::moment::Moment;
 use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::draws::{below, signed};
+use weir_solver::gallery;
 
-use super::changes::Draws;
+/// An update of one entry of `b`.
+pub const SMALL_UPDATE: &str = r#"{"delta_costs": {"indices": [7], "values": [0.001]}}"#;
 
-/// Systems of a million rows come in one body.
-const BODY_BYTES_MAX: usize = 1 << 30;
-
-/// Starts a server on threads of its own; it lives until the bench ends.
-#[allow(clippy::disallowed_methods, reason = "the server lives beside its clients")]
-pub fn start_server() -> SocketAddr {
-    let (started, address) = std::sync::mpsc::channel();
-    std::thread::spawn(move || {
-        actix::System::new().block_on(async move {
-            let cores = std::thread::available_parallelism().map_or(1, usize::from);
-            let node = Node::launch(&NodeConfig::for_cores(cores), NodeId(0));
-            let anywhere = "127.0.0.1:0".parse().expect("an address");
-            let config = HttpConfig {
-                body_bytes_max: BODY_BYTES_MAX,
-                bodies_bytes_max: 2 * BODY_BYTES_MAX,
-                ..HttpConfig::new(anywhere, cores)
-            };
-            let running = serve(&config, node).expect("listens");
-            started.send(running.address).expect("the bench waits");
-            std::future::pending::<()>().await;
-        });
-    });
-    address.recv().expect("the server starts")
+/// Returns a system of 100 unknowns, for measurements of overhead.
+pub fn small_system() -> LinearSystem {
+    gallery::poisson_2d(10, 1).expect("the size is in range")
 }
 
-/// Sends a request and reads the whole answer.
-pub fn exchange(address: SocketAddr, line: &str, body: &[u8]) -> String {
-    let mut socket = TcpStream::connect(address).expect("connects");
-    let head = format!(
-        "{line} HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\nconnection: close\r\n\
-         content-length: {}\r\n\r\n",
-        body.len()
-    );
-    socket.write_all(head.as_bytes()).expect("written");
-    socket.write_all(body).expect("written");
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).expect("readable");
-    answer
+/// A persistent connection.
+pub struct Client {
+    reader: BufReader<TcpStream>,
+    /// Extra header lines for every request, each with its line ending.
+    pub headers: String,
 }
 
-/// Opens a live session for `system` and waits until it is solved.
-pub fn open_session(address: SocketAddr, system: &LinearSystem) -> String {
-    let options = serde_json::json!({"live": true, "tolerance": 1e-8, "include_solution": false, "x_partial_max": 4});
-    open_session_with(address, system, &options)
+impl Client {
+    pub fn connect(address: SocketAddr) -> Self {
+        let socket = TcpStream::connect(address).expect("the server listens");
+        socket.set_nodelay(true).expect("the socket is open");
+        Self { reader: BufReader::with_capacity(1 << 16, socket), headers: String::new() }
+    }
+
+    /// Sends a request without reading the response. `target` is the method and the path.
+    pub fn send(&mut self, target: &str, body: impl AsRef<[u8]>) {
+        let (headers, length) = (&self.headers, body.as_ref().len());
+        let head = format!(
+            "{target} HTTP/1.1\r\nhost: localhost\r\n{headers}content-type: application/json\r\n\
+             content-length: {length}\r\n\r\n"
+        );
+        self.write(&[head.as_bytes(), body.as_ref()].concat());
+    }
+
+    /// Sends a request, and returns the status and the body of the response.
+    pub fn try_request(&mut self, target: &str, body: impl AsRef<[u8]>) -> (u64, String) {
+        self.send(target, body);
+        let head: Vec<String> = self.lines().take_while(|line| !line.is_empty()).collect();
+        let mut body = vec![];
+        if head.iter().any(|line| line == "transfer-encoding: chunked") {
+            while self.read_chunk(&mut body) > 0 {}
+        } else {
+            let length = head.iter().find_map(|line| number_after(line, "content-length: "));
+            self.read_bytes(length.unwrap_or(0), &mut body);
+        }
+        let status = head.first().and_then(|line| number_after(line, "HTTP/1.1 "));
+        (status.expect("the server responds"), String::from_utf8(body).expect("the body is text"))
+    }
+
+    /// Sends a request that must succeed, and returns the body of the response.
+    pub fn request(&mut self, target: &str, body: impl AsRef<[u8]>) -> String {
+        let (status, body) = self.try_request(target, body);
+        assert!(status < 300, "{target}: {status} {body}");
+        body
+    }
+
+    /// Opens a live session, waits until it is solved, and returns it. `extra` adds or overrides options.
+    pub fn open_session(&mut self, system: &LinearSystem, extra: Value) -> Session {
+        let mut options = json!({"live": true, "include_solution": false, "x_partial_max": 4});
+        for (name, value) in extra.as_object().expect("options are an object") {
+            options[name] = value.clone();
+        }
+        let body = self.request("POST /api/v1/sessions", json_request(system, "hybrid", &options));
+        let opened: Value = serde_json::from_str(&body).expect("the response is JSON");
+        let session = Session { id: opened["session_id"].as_str().expect("an ID").to_owned() };
+        let solution = session.target("GET", "/solution?indices=0&settled=1");
+        while !self.request(&solution, "").contains(r#""converged":true"#) {}
+        session
+    }
+
+    /// Returns the frames of an NDJSON response, up to and including its `end` frame.
+    pub fn frames(&mut self) -> impl Iterator<Item = String> {
+        let mut frames = self.lines().filter(|line| line.starts_with('{'));
+        let mut has_ended = false;
+        std::iter::from_fn(move || {
+            let frame = if has_ended { None } else { frames.next() }?;
+            has_ended = is_frame(&frame, "end");
+            Some(frame)
+        })
+    }
+
+    /// Starts a request with a chunked NDJSON body, and returns a second handle for reading the response.
+    pub fn start_upload(&mut self, target: &str) -> Self {
+        let head = format!(
+            "{target} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\n\
+             transfer-encoding: chunked\r\n\r\n"
+        );
+        self.write(head.as_bytes());
+        let socket = self.reader.get_ref().try_clone().expect("the socket is open");
+        Self { reader: BufReader::with_capacity(1 << 16, socket), headers: String::new() }
+    }
+
+    /// Uploads `count` lines and ends the body. Line `k` is due `k / rate` seconds after `start`, or at once without a
+    /// rate. Returns when each line was due.
+    pub fn upload(
+        &mut self,
+        (start, rate): (Instant, Option<u64>),
+        count: usize,
+        mut line: impl FnMut(usize) -> String,
+    ) -> Vec<Instant> {
+        const CHUNK_LINES_MAX: usize = 256;
+        const PAUSE_MIN: Duration = Duration::from_micros(500);
+        let mut due = Vec::with_capacity(count);
+        while due.len() < count {
+            let now = Instant::now();
+            let due_at = |index| rate.map_or(now, |rate| due_time(start, rate, index));
+            let mut chunk = String::new();
+            let next = due.len()..count.min(due.len() + CHUNK_LINES_MAX);
+            for index in next.take_while(|&index| due_at(index) <= now) {
+                chunk += &line(index);
+                due.push(due_at(index));
+            }
+            if !chunk.is_empty() {
+                self.write(format!("{:x}\r\n{chunk}\r\n", chunk.len()).as_bytes());
+            }
+            if due_at(due.len()) > now {
+                std::thread::sleep((due_at(due.len()) - now).max(PAUSE_MIN));
+            }
+        }
+        self.write(b"0\r\n\r\n");
+        due
+    }
+
+    pub fn into_socket(self) -> TcpStream {
+        self.reader.into_inner()
+    }
+
+    /// Appends one chunk to `body`, and returns its length.
+    fn read_chunk(&mut self, body: &mut Vec<u8>) -> u64 {
+        let length = self.lines().next().and_then(|line| u64::from_str_radix(&line, 16).ok());
+        let length = length.expect("a chunk starts with its length");
+        self.read_bytes(length, body);
+        self.lines().next();
+        length
+    }
+
+    fn read_bytes(&mut self, length: u64, body: &mut Vec<u8>) {
+        (&mut self.reader).take(length).read_to_end(body).expect("the connection is open");
+    }
+
+    fn lines(&mut self) -> impl Iterator<Item = String> {
+        (&mut self.reader).lines().map(|line| line.expect("the connection is open"))
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        self.reader.get_mut().write_all(bytes).expect("the connection is open");
+    }
 }
 
-/// The same with options of one's own.
-pub fn open_session_with(
-    address: SocketAddr,
-    system: &LinearSystem,
-    options: &serde_json::Value,
-) -> String {
-    let body = json_request(system, "hybrid", options);
-    let answer = exchange(address, "POST /api/v1/sessions", &body);
-    let location = answer.split("location: /api/v1/sessions/").nth(1);
-    let id = location.unwrap_or_else(|| panic!("no session is opened: {answer}"));
-    let id = id.split("\r\n").next().expect("a line").to_owned();
-    loop {
-        let solution =
-            exchange(address, &format!("GET /api/v1/sessions/{id}/solution?indices=0"), b"");
-        if solution.contains(r#""converged":true"#) {
-            return id;
+pub struct Session {
+    pub id: String,
+}
+
+impl Session {
+    /// Returns the method and path of a request to this session.
+    pub fn target(&self, method: &str, suffix: &str) -> String {
+        format!("{method} /api/v1/sessions/{}{suffix}", self.id)
+    }
+}
+
+/// Returns when line `index` of an upload with `rate` lines per second is due.
+pub fn due_time(start: Instant, rate: u64, index: usize) -> Instant {
+    start + Duration::from_micros(index as u64 * 1_000_000 / rate)
+}
+
+/// Returns whether `line` is a frame of this type.
+pub fn is_frame(line: &str, kind: &str) -> bool {
+    let rest = line.strip_prefix(r#"{"type":""#).and_then(|rest| rest.strip_prefix(kind));
+    rest.is_some_and(|rest| rest.starts_with('"'))
+}
+
+/// Returns the integer that follows `prefix` in `text`.
+pub fn number_after(text: &str, prefix: &str) -> Option<u64> {
+    text.split_once(prefix)?.1.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+}
+
+/// The time at which a subscriber first saw each version solved. Version 1 comes first.
+#[derive(Default)]
+pub struct SolvedTimes(pub Vec<Instant>);
+
+impl SolvedTimes {
+    pub fn record(&mut self, frame: &str) {
+        let version = number_after(frame, r#""settled_version":"#).unwrap_or(0) as usize;
+        if is_frame(frame, "iteration_update") && version > self.0.len() {
+            self.0.resize(version, Instant::now());
         }
     }
 }
 
-/// Appends the next update: one entry of `b` goes up or down a little, and back later.
-pub fn write_update(out: &mut Vec<u8>, draws: &mut Draws, order: usize, scale: f64, sequence: u64) {
-    let row = draws.below(order);
-    let value = 1e-4 * scale * if draws.factor() > 1.0 { 1.0 } else { -1.0 };
-    let line = format!(
-        r#"{{"type":"cost_update","delta_costs":{{"indices":[{row}],"values":[{value}]}},"source_node":"bench","sequence":{sequence}}}"#
-    );
-    out.extend_from_slice(line.as_bytes());
-    out.push(b'\n');
+/// Returns `‖b‖∞`.
+pub fn rhs_max(system: &LinearSystem) -> f64 {
+    system.rhs().iter().fold(0.0, |max, value| max.max(value.abs()))
 }
 
-pub fn norm_infinity(values: &[f64]) -> f64 {
-    values.iter().fold(0.0, |largest: f64, value| largest.max(value.abs()))
-}
-
-/// When each of the first acknowledgements came, how many said `accepted`.
-pub struct Acknowledged {
-    pub at: Vec<Duration>,
-    pub accepted: u64,
-    pub last: String,
-}
-
-/// Reads acknowledgements until the stream ends.
-fn receive(mut socket: TcpStream, clock: &Clock, lines: usize) -> Acknowledged {
-    let mut piece = vec![0u8; 1 << 18];
-    let (mut at, mut accepted) = (Vec::with_capacity(lines), 0);
-    let mut rest: Vec<u8> = vec![];
-    let origin = clock_origin();
-    loop {
-        let read = socket.read(&mut piece).expect("readable");
-        if read == 0 {
-            break;
-        }
-        let now = clock.now().since(origin);
-        rest.extend_from_slice(&piece[..read]);
-        let end = rest.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
-        for line in rest[..end].split(|&byte| byte == b'\n') {
-            let is_answer = line.starts_with(br#"{"type":"cost_acknowledgement""#);
-            at.extend(is_answer.then_some(now));
-            let word = br#""status":"accepted""#;
-            accepted += u64::from(line.windows(word.len()).any(|window| window == word));
-        }
-        let tail = rest[..end].split(|&byte| byte == b'\n').rfind(|line| line.starts_with(b"{"));
-        if let Some(tail) = tail.filter(|tail| tail.starts_with(br#"{"type":"end""#)) {
-            return Acknowledged { at, accepted, last: String::from_utf8_lossy(tail).into_owned() };
-        }
-        rest.drain(..end);
+/// Returns a generator of NDJSON updates, each of which adds `±1e-4 ‖b‖∞` to a random entry of `b`.
+pub fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String + use<> {
+    // The server drops repeated sequence numbers of one source, so each generator is a source of its own.
+    static SOURCES: AtomicU32 = AtomicU32::new(0);
+    let source = SOURCES.fetch_add(1, Ordering::Relaxed);
+    let (order, size) = (system.order(), 1e-4 * rhs_max(system));
+    let mut rng = ChaCha8Rng::seed_from_u64(7);
+    move |index| {
+        let (row, value) = (below(&mut rng, order), size.copysign(signed(&mut rng)));
+        let (delta, sequence) = (format!(r#"{{"indices":[{row}],"values":[{value}]}}"#), index + 1);
+        format!(
+            r#"{{"type":"cost_update","delta_costs":{delta},"source_node":"s{source}","sequence":{sequence}}}"#
+        ) + "\n"
     }
-    Acknowledged { at, accepted, last: "broken off".to_owned() }
 }
 
-/// Where durations of a storm are counted from.
-fn clock_origin() -> Moment {
-    Moment::default()
-}
-
-/// Updates that are sent through one request: additions to one entry of `b` each.
-#[derive(Clone, Copy)]
+/// A cost storm: many updates through one request.
 pub struct Storm {
-    pub order: usize,
-    pub scale: f64,
-    /// A second; none as fast as they are taken.
-    pub rate: Option<u64>,
-    pub lines: usize,
+    /// When each update was due. Latencies count from here, so that a blocked client does not hide them.
+    pub due: Vec<Instant>,
+    pub acknowledged: Vec<Instant>,
+    pub duration: Duration,
 }
 
-/// What became of a storm. `due` are the times at which lines were to be sent.
-pub struct Sent {
-    pub due: Vec<Duration>,
-    pub acknowledged: Acknowledged,
-    pub took: Duration,
-}
-
-/// What is due is written this often.
-const PACE: Duration = Duration::from_millis(1);
-
-/// Up to so many changes a second each is written when it is due.
-const SELDOM: u64 = 1_000;
-
-/// Writes what is due, and reads acknowledgements on a thread of its own.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the client writes on one thread and reads on another"
-)]
-pub fn send_storm(clock: &Clock, address: SocketAddr, id: &str, storm: &Storm) -> Sent {
-    let Storm { order, scale, rate, lines } = *storm;
-    let mut draws = Draws::seeded(7);
-    let mut socket = TcpStream::connect(address).expect("connects");
-    socket.set_nodelay(true).expect("a socket option");
-    let head = format!(
-        "POST /api/v1/sessions/{id}/costs HTTP/1.1\r\nhost: {address}\r\n\
-         content-type: application/x-ndjson\r\ntransfer-encoding: chunked\r\n\r\n"
-    );
-    socket.write_all(head.as_bytes()).expect("written");
-    let reading = socket.try_clone().expect("a second handle");
-    let reader = {
-        let clock = clock.clone();
-        std::thread::spawn(move || receive(reading, &clock, lines))
-    };
-    let started = clock.now();
-    let mut due = Vec::with_capacity(lines);
-    let mut piece = vec![];
-    while due.len() < lines {
-        let elapsed = clock.now().since(started);
-        let target = match rate {
-            // The first is due at once.
-            Some(rate) => (elapsed.as_micros() as u64 * rate / 1_000_000) as usize + 1,
-            None => due.len() + 256,
-        };
-        piece.clear();
-        while due.len() < target.min(lines) {
-            let number = due.len() as u64;
-            write_update(&mut piece, &mut draws, order, scale, number + 1);
-            due.push(match rate {
-                Some(rate) => started
-                    .after(Duration::from_micros(number * 1_000_000 / rate))
-                    .since(clock_origin()),
-                None => clock.now().since(clock_origin()),
-            });
-        }
-        if !piece.is_empty() {
-            write!(socket, "{:x}\r\n", piece.len()).expect("written");
-            piece.extend_from_slice(b"\r\n");
-            socket.write_all(&piece).expect("written");
-        }
-        if let Some(rate) = rate {
-            let next = Duration::from_micros((due.len() as u64 * 1_000_000).div_ceil(rate));
-            let is_seldom = rate <= SELDOM;
-            let pause = next.saturating_sub(clock.now().since(started));
-            std::thread::sleep(if is_seldom { pause } else { PACE });
-        }
+impl Storm {
+    /// Sends `count` updates at `rate` per second, or as fast as possible. All must be accepted.
+    pub fn run(
+        address: SocketAddr,
+        session: &Session,
+        system: &LinearSystem,
+        rate: Option<u64>,
+        count: usize,
+    ) -> Self {
+        let mut client = Client::connect(address);
+        let mut response = client.start_upload(&session.target("POST", "/costs"));
+        let reader = std::thread::spawn(move || {
+            let frames = response.frames().filter(|it| is_frame(it, "cost_acknowledgement"));
+            let accepted = frames.filter(|frame| frame.contains(r#""status":"accepted""#));
+            accepted.map(|_| Instant::now()).collect::<Vec<_>>()
+        });
+        let start = Instant::now();
+        let due = client.upload((start, rate), count, update_lines(system));
+        let acknowledged = reader.join().expect("the reader does not panic");
+        assert_eq!(acknowledged.len(), count, "not every update was accepted");
+        Self { due, acknowledged, duration: start.elapsed() }
     }
-    socket.write_all(b"0\r\n\r\n").expect("written");
-    let acknowledged = reader.join().expect("the reader ends");
-    Sent { due, acknowledged, took: clock.now().since(started) }
+
+    /// Returns how long after it was due each update had its event in `times`.
+    pub fn latencies(&self, times: &[Instant]) -> Vec<Duration> {
+        times.iter().zip(&self.due).map(|(time, due)| *time - *due).collect()
+    }
 }
 
-/// A state that was announced: when, and the latest version of the system that it is converged for.
-pub type Announced = (Duration, u64);
-
-/// Reads a session's stream until a state is announced that is converged for `version`, on a thread of its
-/// own; none where the stream ends before.
-#[allow(clippy::disallowed_methods, reason = "the listener reads beside the sender")]
-pub fn listen(
-    clock: &Clock,
-    address: SocketAddr,
-    id: &str,
-    version: u64,
-) -> std::thread::JoinHandle<Option<Vec<Announced>>> {
-    let mut socket = TcpStream::connect(address).expect("connects");
-    socket.set_nodelay(true).expect("a socket option");
-    let head = format!(
-        "GET /api/v1/sessions/{id}/stream HTTP/1.1\r\nhost: {address}\r\n\
-         accept: application/x-ndjson\r\nconnection: close\r\n\r\n"
-    );
-    socket.write_all(head.as_bytes()).expect("written");
-    let clock = clock.clone();
-    std::thread::spawn(move || {
-        let mut announced = vec![];
-        let mut rest: Vec<u8> = vec![];
-        let mut piece = vec![0u8; 1 << 18];
-        loop {
-            let read = socket.read(&mut piece).expect("readable");
-            if read == 0 {
-                return None;
-            }
-            let now = clock.now().since(clock_origin());
-            rest.extend_from_slice(&piece[..read]);
-            let end = rest.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
-            let text = String::from_utf8_lossy(&rest[..end]);
-            for line in
-                text.lines().filter(|line| line.starts_with(r#"{"type":"iteration_update""#))
-            {
-                announced.extend(settled_version(line).map(|version| (now, version)));
-            }
-            if announced.last().is_some_and(|(_, seen)| *seen >= version) {
-                return Some(announced);
-            }
-            rest.drain(..end);
-        }
-    })
+/// Returns a request for a solve with this many very short iterations, each of which is a frame.
+pub fn slow_solve(iterations: u32) -> Vec<u8> {
+    let options = json!({
+        "max_iterations": iterations, "update_every": 1, "x_partial_max": 4, "tolerance": 1e-14,
+        "damping": 1e-3, "verification_enabled": false, "include_solution": false,
+    });
+    json_request(&small_system(), "jacobi", &options)
 }
 
-fn settled_version(line: &str) -> Option<u64> {
-    let digits = line.split(r#""settled_version":"#).nth(1)?;
-    let digits: String = digits.chars().take_while(char::is_ascii_digit).collect();
-    Some(digits.parse().expect("a version is a number"))
+/// Streams a [`slow_solve`], and returns how many frames arrived. The server conflates what a client cannot take.
+pub fn count_frames(address: SocketAddr, request: &[u8]) -> u32 {
+    let mut client = Client::connect(address);
+    client.send("POST /api/v1/solve-stream", request);
+    let (count, last) = (1..).zip(client.frames()).last().expect("the stream has frames");
+    assert!(last.contains(r#""reason":"max_iterations""#), "the solve ended early: {last}");
+    count
 }

@@ -1,136 +1,103 @@
-//! Measuring: contenders take turns in one run, so that a busy neighbour slows all of them, and the
-//! median of their turns counts. Tables go to standard output.
-#![allow(dead_code, reason = "each bench uses its part")]
+//! What all benchmarks share: the command line, timing, and the table of a comparison.
+//!
+//! `http.rs` and `process.rs` in this folder are included only by the targets that run a server.
+#![allow(dead_code, reason = "each target uses a part")]
 
-pub mod changes;
-pub mod http;
-pub mod kept;
-pub mod places;
-pub mod process;
-pub mod product;
-pub mod session;
-pub mod single;
 pub mod systems;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use weir::runtime::clock::Clock;
+use clap::{CommandFactory, Parser, Subcommand};
+use cpu_time::ProcessTime;
 
 /// The allocator of the `weir` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Something to be timed.
-pub struct Contender<'a> {
-    pub name: String,
-    run: Box<dyn FnMut() -> Timed + 'a>,
+#[derive(Parser)]
+#[command(name = env!("CARGO_CRATE_NAME"))]
+struct Arguments<B: Subcommand> {
+    #[command(subcommand)]
+    benchmark: Option<B>,
+    /// Passed by `cargo bench`.
+    #[arg(long, global = true, hide = true)]
+    bench: bool,
 }
 
-/// What one turn took and found out.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Timed {
-    pub took: Duration,
-    /// For the table: iterations, residual, why it ended.
-    pub note: String,
+/// Returns the benchmark named on the command line. Without a name, lists the benchmarks and exits.
+pub fn chosen<B: Subcommand>() -> B {
+    Arguments::parse().benchmark.unwrap_or_else(|| {
+        Arguments::<B>::command().print_help().expect("standard output is open");
+        std::process::exit(0)
+    })
 }
 
-/// The outcome of a contender's turns.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Measured {
-    pub name: String,
-    pub median: Duration,
-    pub fastest: Duration,
-    pub note: String,
+/// Returns the elapsed time of `work`, and its result.
+pub fn wall_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
+    let start = Instant::now();
+    let result = work();
+    (start.elapsed(), result)
 }
+
+/// Returns the CPU time of this process during `work`, and its result. Other processes affect it little.
+pub fn cpu_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
+    let start = ProcessTime::now();
+    let result = work();
+    (start.elapsed(), result)
+}
+
+/// Runs `work` on a rayon pool of one thread.
+pub fn single_threaded(work: impl FnOnce() + Send) {
+    let pool = rayon::ThreadPoolBuilder::new().num_threads(1).build();
+    pool.expect("a thread can be started").install(work);
+}
+
+pub fn median(times: &[Duration]) -> Duration {
+    quantile(times, 0.5)
+}
+
+/// Returns the quantile at `fraction`, from 0 to 1.
+pub fn quantile(times: &[Duration], fraction: f64) -> Duration {
+    let mut sorted = times.to_vec();
+    sorted.sort_unstable();
+    sorted[((sorted.len() - 1) as f64 * fraction) as usize]
+}
+
+/// Formats the median, the 99th percentile and the maximum.
+pub fn percentiles(times: &[Duration]) -> String {
+    let [median, p99, max] = [0.5, 0.99, 1.0].map(|fraction| quantile(times, fraction));
+    format!("median {median:.2?}, p99 {p99:.2?}, max {max:.2?}")
+}
+
+/// One side of a comparison: its name, and a function that runs it once and returns the time.
+pub struct Contender<'a>(String, Box<dyn FnMut() -> Duration + 'a>);
 
 impl<'a> Contender<'a> {
-    pub fn new(name: impl Into<String>, run: impl FnMut() -> Timed + 'a) -> Self {
-        Self { name: name.into(), run: Box::new(run) }
+    pub fn new(name: impl Into<String>, run: impl FnMut() -> Duration + 'a) -> Self {
+        Self(name.into(), Box::new(run))
+    }
+
+    /// Creates a contender that is charged the CPU time of all of `work`.
+    pub fn cpu<T>(name: &str, mut work: impl FnMut() -> T + 'a) -> Self {
+        Self::new(name, move || cpu_time(|| std::hint::black_box(work())).0)
     }
 }
 
-/// Times one call.
-pub fn timed<T>(clock: &Clock, work: impl FnOnce() -> T) -> (Duration, T) {
-    let started = clock.now();
-    let result = work();
-    (clock.now().since(started), result)
-}
-
-/// Lets the contenders take turns, `turns` times each, after one turn that does not count if
-/// `warm_up`.
-pub fn race(turns: usize, warm_up: bool, mut contenders: Vec<Contender<'_>>) -> Vec<Measured> {
-    let mut took: Vec<Vec<Duration>> = vec![vec![]; contenders.len()];
-    let mut notes = vec![String::new(); contenders.len()];
-    for turn in 0..turns + usize::from(warm_up) {
-        for (at, contender) in contenders.iter_mut().enumerate() {
-            let timed = (contender.run)();
-            notes[at] = timed.note;
-            if turn > 0 || !warm_up {
-                took[at].push(timed.took);
-            }
+/// Runs the contenders interleaved, so that load on the machine slows all alike. Returns their names and medians.
+pub fn interleave(runs: usize, mut contenders: Vec<Contender<'_>>) -> Vec<(String, Duration)> {
+    let mut times = vec![vec![]; contenders.len()];
+    for _ in 0..runs {
+        for (Contender(_, run), times) in contenders.iter_mut().zip(&mut times) {
+            times.push(run());
         }
     }
-    let names = contenders.into_iter().map(|contender| contender.name);
-    names
-        .zip(took)
-        .zip(notes)
-        .map(|((name, took), note)| Measured {
-            name,
-            median: median(&took),
-            fastest: took.into_iter().min().expect("at least one turn"),
-            note,
-        })
-        .collect()
+    contenders.into_iter().zip(times).map(|(it, times)| (it.0, median(&times))).collect()
 }
 
-/// The middle one of an odd number, the lower middle of an even one.
-pub fn median(took: &[Duration]) -> Duration {
-    let mut sorted = took.to_vec();
-    sorted.sort();
-    sorted[(sorted.len() - 1) / 2]
-}
-
-/// The share `fraction` (0 to 1) of the sorted durations lies at or below this one.
-pub fn quantile(took: &[Duration], fraction: f64) -> Duration {
-    let mut sorted = took.to_vec();
-    sorted.sort();
-    sorted[((sorted.len() - 1) as f64 * fraction).round() as usize]
-}
-
-/// Prints the outcome, each with its ratio to the last contender, which is the named alternative.
-pub fn print_race(title: &str, measured: &[Measured]) {
+/// Prints each time with its ratio to the first.
+pub fn print_comparison(title: &str, times: &[(String, Duration)]) {
     println!("\n{title}");
-    let reference = measured.last().expect("a race has contenders");
-    println!("{:<44} {:>11} {:>11} {:>8}  note", "", "median", "fastest", "ratio");
-    for row in measured {
-        let ratio = row.median.as_secs_f64() / reference.median.as_secs_f64();
-        println!(
-            "{:<44} {:>11} {:>11} {ratio:>7.2}x  {}",
-            row.name,
-            milliseconds(row.median),
-            milliseconds(row.fastest),
-            row.note
-        );
+    for (name, time) in times {
+        println!("  {name:<56} {time:>10.2?} {:>9.3}x", time.div_duration_f64(times[0].1));
     }
-}
-
-pub fn milliseconds(took: Duration) -> String {
-    format!("{:.3} ms", took.as_secs_f64() * 1e3)
-}
-
-/// What was asked on the command line after `--`; cargo's own `--bench` is left out.
-pub fn arguments() -> Vec<String> {
-    std::env::args().skip(1).filter(|argument| argument != "--bench").collect()
-}
-
-/// The value that follows `flag`.
-pub fn flag<'a>(arguments: &'a [String], flag: &str) -> Option<&'a str> {
-    let at = arguments.iter().position(|argument| argument == flag)?;
-    arguments.get(at + 1).map(String::as_str)
-}
-
-/// Runs on a pool of so many threads.
-pub fn with_threads<T: Send>(threads: usize, work: impl FnOnce() -> T + Send) -> T {
-    let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
-    pool.expect("threads can be started").install(work)
 }

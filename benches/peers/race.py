@@ -92,7 +92,7 @@ def contenders(options, race):
     repeats = str(REPEATS[letter])
     method, *preconditioner = weir.split()
     file = str(options.systems / f"{letter}.mtx")
-    weir_command = [options.weir, "--file", file, "--method", method, "--repeats", repeats]
+    weir_command = [options.weir, "file", file, "--method", method, "--repeats", repeats]
     if preconditioner:
         weir_command += ["--preconditioner", preconditioner[0]]
     everyone = {"weir, 1 thread": (weir_command, 1), "weir, 2 threads": (weir_command, 2)}

@@ -1,0 +1,92 @@
+//! Quorum certificates with four validators: the CPU time they add to a cost storm, and the latency of a new one.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::json;
+use weir_solver::advanced::LinearSystem;
+
+use crate::harness::systems::System;
+use crate::harness::{median, percentiles, wall_time};
+use crate::http::{Client, SMALL_UPDATE, Storm};
+use crate::process::Process;
+
+pub fn run(updates: u32, requests: u32) {
+    // A temporary folder in memory would make syncing the validators' ledgers free.
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
+    std::env::set_current_dir(&folder).expect("the folder exists");
+    let (redis, keys) = (Process::redis(), ["1.key", "2.key", "3.key", "4.key"]);
+    for key in keys {
+        let mut keygen = Command::new(env!("CARGO_BIN_EXE_weir"));
+        let output = keygen.args(["keygen", key, "--add", "list"]).output();
+        assert!(output.is_ok_and(|output| output.status.success()));
+    }
+    let store = redis.redis_url();
+    let nodes =
+        keys.map(|key| Process::weir(&["--store", &store, "--validators", "list", "--key", key]));
+    print_cpu_times(&nodes, updates);
+    print_latencies(&nodes[0], requests);
+}
+
+fn print_cpu_times(nodes: &[Process; 4], updates: u32) {
+    println!("| system, pace | owner without certificates | owner | validator | ratio |");
+    println!("|---|---|---|---|---|");
+    for name in [System::A, System::E] {
+        let system = name.build();
+        for (pace, rate) in [("50,000 per second", Some(50_000)), ("unpaced", None)] {
+            let run = |is_certified| cpu_times(nodes, &system, is_certified, rate, updates);
+            let runs: Vec<_> = (0..5).map(|_| [false, true].map(run)).collect();
+            let [plain, owner, validator] = [(0, 0), (1, 0), (1, 1)].map(|(mode, node)| {
+                median(&runs.iter().map(|run| run[mode][node]).collect::<Vec<_>>())
+            });
+            let ratio = validator.div_duration_f64(owner);
+            println!(
+                "| {name}, {pace} | {plain:.2?} | {owner:.2?} | {validator:.2?} | {ratio:.2} |"
+            );
+        }
+    }
+}
+
+/// Returns the CPU time per update of the owner and of the busiest other node, until the last update is solved or
+/// certified.
+fn cpu_times(
+    nodes: &[Process; 4],
+    system: &LinearSystem,
+    is_certified: bool,
+    rate: Option<u64>,
+    updates: u32,
+) -> [Duration; 2] {
+    let connect = || Client::connect(nodes[0].address);
+    let session = connect().open_session(system, json!({"swarm_enabled": is_certified}));
+    let result =
+        if is_certified { "/certificate?settled=1" } else { "/solution?indices=0&settled=1" };
+    let settle = || connect().request(&session.target("GET", result), "");
+    settle();
+    let before = nodes.each_ref().map(Process::cpu_time);
+    Storm::run(nodes[0].address, &session, system, rate, updates as usize);
+    settle();
+    let used = |node: usize| nodes[node].cpu_time().saturating_sub(before[node]) / updates;
+    let times = [used(0), (1..4).map(used).max().expect("there are other nodes")];
+    connect().request(&session.target("DELETE", ""), "");
+    times
+}
+
+fn print_latencies(owner: &Process, requests: u32) {
+    let mut client = Client::connect(owner.address);
+    let session = client.open_session(&System::A.build(), json!({"swarm_enabled": true}));
+    let [mut new, mut repeated] = [vec![], vec![]];
+    for nonce in 0..requests {
+        client.request(&session.target("POST", "/costs?wait_ms=10000"), SMALL_UPDATE);
+        let body =
+            json!({"session_id": session.id, "certificate": true, "nonce": nonce.to_string()});
+        for times in [&mut new, &mut repeated] {
+            let (time, response) =
+                wall_time(|| client.request("POST /api/v1/verify", body.to_string()));
+            assert!(response.contains(r#""signed":4"#), "{response}");
+            times.push(time);
+        }
+    }
+    println!("\na: time until all four validators have signed");
+    println!("  a new version: {}", percentiles(&new));
+    println!("  the same version again: {}", percentiles(&repeated));
+}

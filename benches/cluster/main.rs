@@ -1,0 +1,46 @@
+//! Benchmarks of several servers that share a Redis. `cargo bench --bench cluster` lists them.
+#![allow(clippy::disallowed_methods, reason = "benchmarks run in real time")]
+
+#[path = "../harness/mod.rs"]
+mod harness;
+#[path = "../harness/http.rs"]
+mod http;
+#[path = "../harness/process.rs"]
+mod process;
+
+mod certificates;
+mod failover;
+mod relay;
+
+/// Benchmarks of several servers. All need redis-server
+#[derive(clap::Subcommand)]
+enum Benchmark {
+    /// Requests to a node that relays them, against requests to the session's owner
+    Relay {
+        /// Updates in a storm, and frames in a stream; at most 400,000
+        #[arg(long, default_value_t = 300_000)]
+        count: u32,
+    },
+    /// Time from SIGTERM until another node accepts updates for every session
+    Failover {
+        #[arg(long, default_value_t = 20)]
+        sessions: usize,
+    },
+    /// CPU time and latency of quorum certificates with four validators
+    Certificates {
+        /// Updates in a storm
+        #[arg(long, default_value_t = 150_000)]
+        updates: u32,
+        /// Certificates to request
+        #[arg(long, default_value_t = 500)]
+        requests: u32,
+    },
+}
+
+fn main() {
+    match harness::chosen() {
+        Benchmark::Relay { count } => relay::run(count),
+        Benchmark::Failover { sessions } => failover::run(sessions),
+        Benchmark::Certificates { updates, requests } => certificates::run(updates, requests),
+    }
+}

@@ -1,0 +1,109 @@
+//! The ways in which a user of weir can follow a changing system.
+
+use std::hint::black_box;
+use std::time::Instant;
+
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{EngineName, LinearSystem, Mode, SolverExt};
+use weir_solver::{Options, Solver, Update, solve};
+
+use crate::changes::Changes;
+
+/// Keeps a changing system solved.
+pub trait Follower {
+    /// Solves `current`, which `update` has produced. Returns the planner's last strategy, if there was one.
+    fn follow(&mut self, update: &Update, current: &Changes) -> Option<&'static str>;
+
+    fn x(&mut self) -> Vec<f64>;
+}
+
+/// One [`Solver`] for all updates.
+pub struct Incremental {
+    solver: Solver,
+    reads_bound: bool,
+}
+
+impl Incremental {
+    pub fn new(system: &LinearSystem, options: &Options) -> Self {
+        Self::prepared(system, options, |_| {})
+    }
+
+    /// Also computes the error bound after each update.
+    pub fn bounded(system: &LinearSystem, options: &Options) -> Self {
+        Self { reads_bound: true, ..Self::new(system, options) }
+    }
+
+    /// Gives the planner a real clock.
+    pub fn clocked(system: &LinearSystem, options: &Options) -> Self {
+        let start = Instant::now();
+        Self::prepared(system, options, |solver| solver.set_clock(move || start.elapsed()))
+    }
+
+    /// Does the first solve and the one-time handover to updates, so that neither is timed.
+    fn prepared(
+        system: &LinearSystem,
+        options: &Options,
+        configure: impl FnOnce(&mut Solver),
+    ) -> Self {
+        let solver = Solver::new(system.matrix(), system.rhs(), options.clone());
+        let mut solver = solver.expect("a valid system");
+        configure(&mut solver);
+        let settled =
+            solver.settle().and_then(|()| solver.go_live()).and_then(|()| solver.settle());
+        settled.expect("solvable");
+        Self { solver, reads_bound: false }
+    }
+}
+
+impl Follower for Incremental {
+    fn follow(&mut self, update: &Update, _: &Changes) -> Option<&'static str> {
+        self.solver.apply(update).expect("a valid update");
+        self.solver.settle().expect("solvable");
+        if self.reads_bound {
+            black_box(self.solver.error_bound());
+        }
+        let drain = self.solver.take_drain();
+        // Work without a strategy is a solve of the whole system, for `x` or for a correction to it.
+        drain.engine.map(EngineName::as_str).or((!drain.took.is_zero()).then_some("full solve"))
+    }
+
+    fn x(&mut self) -> Vec<f64> {
+        self.solver.x()
+    }
+}
+
+/// A new solve for each update, with its analysis and setup.
+pub struct Restart {
+    x: Vec<f64>,
+    is_warm: bool,
+}
+
+impl Restart {
+    /// Starts each solve from zero.
+    pub fn cold() -> Self {
+        Self { x: vec![], is_warm: false }
+    }
+
+    /// Starts each solve from the previous solution.
+    pub fn warm(system: &LinearSystem) -> Self {
+        let solution = solve(system.matrix(), system.rhs(), Options::default());
+        Self { x: solution.expect("solvable").x, is_warm: true }
+    }
+}
+
+impl Follower for Restart {
+    fn follow(&mut self, _: &Update, current: &Changes) -> Option<&'static str> {
+        let system = LinearSystem::new(current.a.clone(), current.b.clone()).expect("valid");
+        let analysis = Analysis::of(&system);
+        let guess = self.is_warm.then(|| std::mem::take(&mut self.x));
+        let solver = Solver::open(system, analysis, guess, Options::default(), Mode::Once);
+        let mut solver = solver.expect("a valid system");
+        solver.settle().expect("solvable");
+        self.x = solver.x();
+        None
+    }
+
+    fn x(&mut self) -> Vec<f64> {
+        self.x.clone()
+    }
+}

@@ -1,0 +1,134 @@
+//! Gives several followers the same updates, interleaved, and reports their CPU time per update.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use weir_solver::Options;
+use weir_solver::advanced::LinearSystem;
+
+use crate::changes::{Changes, Target};
+use crate::contenders::Follower;
+use crate::harness::cpu_time;
+use crate::harness::systems::System;
+
+/// Consecutive updates for one follower, so that most of them find its data in the cache.
+const BLOCK: usize = 8;
+
+pub const UPDATES_MAX: usize = 2_000;
+
+#[derive(clap::Args)]
+pub struct Load {
+    /// Edits per update; each value gives its own rows
+    #[arg(long, value_delimiter = ',', default_value = "1,100,10000")]
+    pub edits: Vec<usize>,
+    /// CPU time per row, on average
+    #[arg(long, default_value_t = 2.0)]
+    pub seconds: f64,
+    /// The Solver's update tolerance. With 0 it has the same goal as the alternatives
+    #[arg(long, default_value_t = 0.0)]
+    pub update_tolerance: f64,
+}
+
+impl Load {
+    pub fn options(&self) -> Options {
+        Options { update_tolerance: self.update_tolerance, ..Options::default() }
+    }
+}
+
+pub type Followers = Vec<(&'static str, Box<dyn Follower>)>;
+
+/// One follower with its own copy of the system, and the time and strategy of each update.
+pub struct Run {
+    name: &'static str,
+    follower: Box<dyn Follower>,
+    changes: Changes,
+    times: Vec<Duration>,
+    strategies: BTreeMap<&'static str, usize>,
+}
+
+impl Run {
+    fn advance(&mut self) {
+        let update = self.changes.draw();
+        let (time, strategy) = cpu_time(|| self.follower.follow(&update, &self.changes));
+        self.times.push(time);
+        if let Some(strategy) = strategy {
+            *self.strategies.entry(strategy).or_default() += 1;
+        }
+    }
+
+    fn total(&self) -> Duration {
+        self.times.iter().sum()
+    }
+
+    /// Returns the mean over the second half of the updates. The planner learns during the first.
+    pub fn steady_mean(&self) -> Duration {
+        let steady = &self.times[self.times.len() / 2..];
+        steady.iter().sum::<Duration>() / steady.len() as u32
+    }
+
+    fn strategy_counts(&self) -> String {
+        let counts = self.strategies.iter().map(|(name, count)| format!("{name} {count}"));
+        counts.collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Runs the followers for about `seconds` each, and checks their solutions.
+pub fn run(
+    system: &LinearSystem,
+    (target, edits): (Target, usize),
+    seconds: f64,
+    followers: Followers,
+) -> Vec<Run> {
+    let start = |(name, follower)| {
+        let changes = Changes::new(system, target, edits);
+        Run { name, follower, changes, times: vec![], strategies: BTreeMap::new() }
+    };
+    let mut runs: Vec<Run> = followers.into_iter().map(start).collect();
+    let budget = Duration::from_secs_f64(seconds * runs.len() as f64);
+    for _ in 0..UPDATES_MAX / BLOCK {
+        runs.iter_mut().for_each(|run| (0..BLOCK).for_each(|_| run.advance()));
+        if runs.iter().map(Run::total).sum::<Duration>() > budget {
+            break;
+        }
+    }
+    for run in &mut runs {
+        let residual = run.changes.relative_residual(&run.follower.x());
+        assert!(residual <= 1.001e-8, "{} left a relative residual of {residual:e}", run.name);
+    }
+    runs
+}
+
+/// Prints a row for each system, target, update size and follower. Ratios are to the first follower.
+pub fn compare(
+    systems: &[System],
+    targets: [Target; 2],
+    load: &Load,
+    followers: fn(&LinearSystem, &Options) -> Followers,
+) {
+    println!("| system | edits | | steady mean | ratio | ratio of totals | updates | strategies |");
+    println!("|---|---|---|---|---|---|---|---|");
+    for name in systems {
+        let system = name.build();
+        for target in targets {
+            for &edits in &load.edits {
+                let followers = followers(&system, &load.options());
+                let runs = run(&system, (target, edits), load.seconds, followers);
+                print_rows(&format!("{name} | {edits} of {target}"), &runs);
+            }
+        }
+    }
+}
+
+fn print_rows(case: &str, runs: &[Run]) {
+    for run in runs {
+        println!(
+            "| {case} | {} | {:.2?} | {:.2} | {:.2} | {} | {} |",
+            run.name,
+            run.steady_mean(),
+            run.steady_mean().div_duration_f64(runs[0].steady_mean()),
+            run.total().div_duration_f64(runs[0].total()),
+            run.times.len(),
+            run.strategy_counts(),
+        );
+    }
+}

@@ -1,0 +1,87 @@
+//! Benchmarks of one server, over loopback HTTP. `cargo bench --bench server` lists them.
+#![allow(clippy::disallowed_methods, reason = "benchmarks run in real time")]
+
+#[path = "../harness/mod.rs"]
+mod harness;
+#[path = "../harness/http.rs"]
+mod http;
+#[path = "../harness/process.rs"]
+mod process;
+
+mod fanout;
+mod parse;
+mod requests;
+mod storm;
+mod streams;
+mod verification;
+
+use harness::systems::System;
+use process::Process;
+
+/// Benchmarks of one server
+#[derive(clap::Subcommand)]
+enum Benchmark {
+    /// Parsing of requests and updates against serde_json
+    Parse,
+    /// Time from a request to the first and the last frame of its stream
+    FirstFrame,
+    /// Frames per second through concurrent streams
+    Frames {
+        #[arg(long, default_value_t = 1)]
+        streams: u32,
+        /// Iterations of all solves together, at most 400,000 each
+        #[arg(long, default_value_t = 400_000)]
+        iterations: u32,
+    },
+    /// Acknowledgement latency, staleness and throughput in a cost storm
+    Storm {
+        #[arg(default_values = ["a", "e"])]
+        systems: Vec<System>,
+        /// Updates per second
+        #[arg(long, default_value_t = 50_000)]
+        rate: u64,
+        #[arg(long, default_value_t = 10)]
+        seconds: u64,
+    },
+    /// Latency and memory with many sessions and subscribers
+    Fanout(fanout::Arguments),
+    /// Latency of /verify, and the CPU time of a session's own checks
+    Verification {
+        #[arg(default_values = ["a", "e"])]
+        systems: Vec<System>,
+        #[arg(long, default_value_t = 5)]
+        seconds: u64,
+    },
+    /// CPU time per request with and without an API key
+    Authentication {
+        #[arg(long, default_value_t = 10_000)]
+        requests: u32,
+    },
+    /// Latency of an update with each store. Needs redis-server
+    Persistence {
+        #[arg(long, default_value_t = 2_000)]
+        requests: u32,
+    },
+}
+
+/// Starts a server without a store that accepts the largest standard system.
+fn start_server() -> Process {
+    Process::weir(&["--store", "none", "--max-body", "1GiB", "--max-bodies", "2GiB"])
+}
+
+fn main() {
+    match harness::chosen() {
+        Benchmark::Parse => parse::run(),
+        Benchmark::FirstFrame => streams::first_frame(),
+        Benchmark::Frames { streams, iterations } => streams::throughput(streams, iterations),
+        Benchmark::Storm { systems, rate, seconds } => {
+            systems.into_iter().for_each(|system| storm::run(system, rate, seconds));
+        }
+        Benchmark::Fanout(arguments) => fanout::run(&arguments),
+        Benchmark::Verification { systems, seconds } => {
+            systems.into_iter().for_each(|system| verification::run(system, seconds));
+        }
+        Benchmark::Authentication { requests } => requests::authentication(requests),
+        Benchmark::Persistence { requests } => requests::persistence(requests),
+    }
+}

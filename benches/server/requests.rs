@@ -1,0 +1,72 @@
+//! What authentication and persistence add to a small request.
+
+use serde_json::json;
+use weir::protocol::access_file::KeyHash;
+
+use crate::harness::{Contender, interleave, print_comparison, wall_time};
+use crate::http::{Client, SMALL_UPDATE, small_system};
+use crate::process::Process;
+
+const KEY: &str = "weir_a-key-for-this-bench-alone";
+
+pub fn authentication(requests: u32) {
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    let access = format!(
+        "keys: [{{name: a, may: [solve, change], hash: {}}}]\n\
+         limits: {{user: {{requests: off}}, address: {{requests: off}}}}",
+        KeyHash::of(KEY)
+    );
+    std::fs::write(&file, access).expect("the file is writable");
+    let path = file.path().to_str().expect("a UTF-8 path");
+    let servers = [
+        ("without a key", Process::weir(&["--store", "none"])),
+        ("with a key", Process::weir(&["--store", "none", "--access", path])),
+    ];
+    for (title, request) in
+        [("status", ("GET", "", "")), ("update", ("POST", "/costs", SMALL_UPDATE))]
+    {
+        let contenders = servers.iter().map(|(name, server)| {
+            let mut send = repeater(server, request, requests);
+            Contender::new(*name, move || server.cpu_time_during(&mut send).0 / requests)
+        });
+        let times = interleave(15, contenders.collect());
+        print_comparison(&format!("{title}: server CPU time per request"), &times);
+    }
+}
+
+pub fn persistence(requests: u32) {
+    // A temporary folder in memory would make syncing free.
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
+    let (path, redis) = (folder.path().to_str().expect("a UTF-8 path"), Process::redis());
+    let servers = [
+        ("no store", Process::weir(&["--store", "none"])),
+        ("embedded store, sync", Process::weir(&["--store", path, "--durability", "sync"])),
+        ("Redis", Process::weir(&["--store", &redis.redis_url()])),
+    ];
+    let contenders = servers.iter().map(|(name, server)| {
+        let mut send = repeater(server, ("POST", "/costs", SMALL_UPDATE), requests);
+        Contender::new(*name, move || wall_time(&mut send).0 / requests)
+    });
+    let (cpu, times) = redis.cpu_time_during(|| interleave(7, contenders.collect()));
+    print_comparison("time until an update is acknowledged", &times);
+    println!("Redis CPU time per update: {:.2?}", cpu / (7 * requests));
+}
+
+/// Opens a small session, and returns a function that sends it the same request `count` times.
+fn repeater(
+    server: &Process,
+    (method, suffix, body): (&str, &str, &'static str),
+    count: u32,
+) -> impl FnMut() + use<> {
+    let address = server.address;
+    let connect = move || {
+        let mut client = Client::connect(address);
+        client.headers = format!("authorization: Bearer {KEY}\r\n");
+        client
+    };
+    let target = connect().open_session(&small_system(), json!({})).target(method, suffix);
+    move || {
+        let mut client = connect();
+        (0..count).for_each(|_| drop(client.request(&target, body)));
+    }
+}

@@ -1,0 +1,48 @@
+//! Two entries of `x` against a full solve, as `weir solve` computes them with and without `--entries`.
+
+use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::entries::{Accuracy, Inquiry, InquiryOptions, Patience};
+use weir_solver::{Options, gallery, solve};
+
+use crate::harness::{Contender, cpu_time, interleave, print_comparison};
+
+pub fn run(order: usize) {
+    let side = order.isqrt();
+    let run = |name, system: Result<_, _>| compare(name, &system.expect("the size is in range"));
+    run("heat step", gallery::heat_step(side, 1.0, 1));
+    run("random, dominant", gallery::diagonally_dominant(order, 5 * order, 1));
+    run("Poisson 2D", gallery::poisson_2d(side, 1));
+    run("convection", gallery::convection_diffusion(side, 50.0, 1));
+    run("resistor grid", gallery::resistor_grid(side, 1));
+}
+
+fn compare(title: &str, system: &LinearSystem) {
+    let mut contenders = vec![Contender::new("full solve", || {
+        let (a, b) = system.clone().into_parts();
+        cpu_time(|| solve(a, b, Options::default()).expect("solvable")).0
+    })];
+    for (name, accuracy, failure) in [("1e-3, proven", 1e-3, 0.0), ("1e-2, 99 %", 1e-2, 0.01)] {
+        let touched = inquire(system.clone(), accuracy, failure);
+        let name = format!("two entries to {name}, {touched} touched");
+        contenders.push(Contender::new(name, move || {
+            let system = system.clone();
+            cpu_time(|| inquire(system, accuracy, failure)).0
+        }));
+    }
+    print_comparison(&format!("{title}, n = {}", system.order()), &interleave(5, contenders));
+}
+
+/// Computes two entries, and returns how many matrix entries that touched after the O(nnz) setup.
+fn inquire(system: LinearSystem, accuracy: f64, failure: f64) -> u64 {
+    let options = InquiryOptions {
+        accuracy: Accuracy::Relative(accuracy),
+        failure,
+        seed: 1,
+        entries_max: u64::MAX,
+        memory_bytes_max: 4 << 30,
+    };
+    let entries = [(3, 2), (system.order() * 7 / 10, 1)];
+    let mut inquiry = Inquiry::open(system, options, Patience::ENDLESS).expect("valid options");
+    let answers = entries.map(|(entry, left)| inquiry.answer(entry, left).expect("solvable"));
+    answers.iter().map(|answer| answer.touched_entries).sum()
+}
