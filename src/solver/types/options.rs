@@ -150,6 +150,10 @@ pub struct Options {
     /// Live systems only: the largest residual that any row may have after an update, relative to the mean absolute
     /// change that the update made to the rows it touched. In `[0, 1)`; 0 disables the criterion.
     /// Default: 1e-6.
+    ///
+    /// An update so small that this limit comes close to the rounding errors of the system needs a step of extra-precise
+    /// refinement. Without a factorization, that costs about as much as a solve from scratch. Use 0 if `tolerance` alone
+    /// is accurate enough; time stepping usually needs the default.
     pub update_tolerance: f64,
     /// Maximum number of iterations, at least 1. Default: 10,000.
     pub iterations_max: u64,

@@ -1,33 +1,32 @@
-//! What each engine has spent since the system was last settled, whatever changed meanwhile, and who was
-//! abandoned for it. Owns how a budget grows with the changes that come on the way.
+//! The time that each strategy has spent since the system was last settled, and which strategies were abandoned.
+//! Budgets grow with the updates that arrive during a run.
 
 use std::time::Duration;
 
 use crate::live::report::EngineName;
 
-/// An engine that was abandoned may try again when others have had so many times what the next best of them
-/// was foreseen to take.
+/// An abandoned strategy may run again once the others have spent this multiple of the predicted time of the best of
+/// them.
 const ABANDONED_TIMES: u32 = 4;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Accounts {
     of: [Account; EngineName::ALL.len()],
-    /// Who was abandoned, and the time that others are given before it may try again.
+    /// The abandoned strategies, each with the time that the others get before it may run again.
     abandoned: Vec<(EngineName, Duration)>,
 }
 
-/// One engine's.
+/// The account of one strategy.
 #[derive(Debug, Clone, Copy, Default)]
 struct Account {
     spent: Duration,
-    /// Seconds that changes on the way were foreseen to add to its work: a budget grows by that, and is not
-    /// begun anew.
+    /// The predicted seconds that updates have added to its work. The budget grows by this amount instead of
+    /// restarting.
     added: f64,
     latest: Option<Call>,
 }
 
-/// A call of an engine: the version it began with, and the seconds it was foreseen to be from settled then
-/// and took.
+/// One call of a strategy: the version at its start, its predicted seconds until settled, and the seconds it took.
 #[derive(Debug, Clone, Copy)]
 struct Call {
     version: u64,
@@ -36,14 +35,14 @@ struct Call {
 }
 
 impl Accounts {
-    /// A call of an engine that was foreseen to be so many seconds from settled.
+    /// Records a call of a strategy that was predicted to need `foreseen` seconds until settled.
     pub fn spend(&mut self, engine: EngineName, version: u64, foreseen: f64, took: Duration) {
         let account = self.account(engine);
         account.spent += took;
         if let Some(before) = account.latest
             && before.version != version
         {
-            // What changes that came since its last call have added to what that had left.
+            // The work that updates have added since the previous call.
             account.added += (foreseen - (before.foreseen - before.took).max(0.0)).max(0.0);
         }
         account.latest = Some(Call { version, foreseen, took: took.as_secs_f64() });
@@ -59,14 +58,14 @@ impl Accounts {
         self.of[place(engine)].spent
     }
 
-    /// What is left of a budget; zero when it is overdrawn.
+    /// Returns the remaining budget, or zero if it is exceeded.
     pub fn left(&self, engine: EngineName, budget: Duration) -> Duration {
         let account = &self.of[place(engine)];
         let added = Duration::from_secs_f64(account.added.min(1e9));
         budget.saturating_add(added).saturating_sub(account.spent)
     }
 
-    /// It is given up for now, for another that will take so long; returns what it had spent.
+    /// Abandons a strategy for one that is predicted to take `other`. Returns the time that it had spent.
     pub fn abandon(&mut self, engine: EngineName, other: Duration) -> Duration {
         self.abandoned.push((engine, other.saturating_mul(ABANDONED_TIMES)));
         std::mem::take(self.account(engine)).spent

@@ -1,30 +1,30 @@
-//! Whether changes wait until the run under way has settled the system. Changes that never stop would
-//! otherwise reach every run before its end, and no state would ever be settled.
+//! Whether updates wait until the current run has settled the system. Otherwise a continuous stream of updates would
+//! interrupt every run, and no version would ever settle.
 
 use std::time::Duration;
 
-/// Changes wait for a run that is foreseen to take at most this long, and at most so long themselves.
-/// A longer run need not hold them up: its end can still solve the version of the system that it started from.
+/// Updates wait only for a run that is predicted to be at most this long, and wait at most this long. A longer run can
+/// still solve the version that it started from.
 const HOLD_MAX: Duration = Duration::from_millis(50);
 
-/// They wait until a run has taken this many times what was foreseen.
+/// Updates wait until a run has taken this multiple of its predicted time.
 const HOLD_TIMES: u32 = 2;
 
-/// Fewer edits than this join the run under way: they add little to it, and who sends one at a time waits
-/// for none.
+/// Fewer edits than this join the current run at once. They add little work, and a client that sends one at a time
+/// never waits.
 const EDITS_MIN: usize = 8;
 
-/// The run that changes may wait for.
+/// The run that updates may wait for.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Hold {
-    /// The version of the system that is worked on.
+    /// The version that is being solved.
     version: u64,
     spent: Duration,
     at_most: Duration,
 }
 
 impl Hold {
-    /// Takes in a piece of work on `version`, whose first was `foreseen` to settle it.
+    /// Records a piece of work on `version`. `foreseen` is the predicted time until it is settled.
     pub fn worked(&mut self, version: u64, foreseen: Duration, took: Duration, is_settled: bool) {
         if is_settled {
             *self = Self::default();
@@ -37,7 +37,7 @@ impl Hold {
         self.spent += took;
     }
 
-    /// Whether so many edits that wait are to wait on, while `version` is worked on.
+    /// Whether this many pending edits should keep waiting while `version` is being solved.
     pub fn keeps(&self, version: u64, edits: usize) -> bool {
         edits >= EDITS_MIN && self.version == version && self.spent < self.at_most
     }

@@ -1,63 +1,63 @@
-//! What the governor has learnt about one engine: what its runs take, how long it is left alone after it
-//! has lost, and what its set-up would have saved. Owns when a loser is tried again.
+//! What the planner has learned about one strategy: the duration of its runs, when to retry it after it lost, and the
+//! time that its setup would have saved.
 
 use crate::types::outcome::Work;
 
-/// Seconds that an entry takes before anything was measured.
+/// Seconds per matrix entry before the first measurement.
 const SECONDS_PER_ENTRY: f64 = 1.5e-9;
 
-/// Entries of a call from which on its time tells the pace. Less takes mostly what every call does.
+/// A call must touch this many entries to measure the speed. Shorter calls are dominated by fixed overhead.
 const PACE_ENTRIES_MIN: u64 = 1 << 16;
 
-/// Weight of the latest run in what is expected of the next.
+/// The weight of the latest run in the moving average.
 const LATEST: f64 = 0.3;
 
-/// A run that took more times than this what was expected counts as if it had taken so many: where all cores are busy
-/// most of that is time that others had, and a single one would speak against an engine for dozens of runs.
+/// A run counts as at most this multiple of its predicted time. On a busy machine the excess is mostly waiting, and
+/// one such run would penalize a strategy for dozens of runs.
 const HELD_UP: f64 = 3.0;
 
-/// Runs are remembered by the size they were foreseen to have, four times larger from one class to
-/// the next: what a forecast is worth differs between one change and ten thousand.
+/// Runs are grouped by predicted size, in classes a factor of four apart, because the accuracy of an estimate depends
+/// on the size of the update.
 const SIZE_CLASSES: usize = 16;
 const SIZE_RATIO_LOG2: u32 = 2;
 
-/// An engine that lost is tried again after so many runs of its size, then after twice as many.
+/// A strategy that lost is retried after this many runs of the same size class, with exponential backoff.
 const RETRY_RUNS: u64 = 64;
 const RETRY_RUNS_MAX: u64 = 2_048;
 
-/// The same for one that gave up.
+/// The maximum backoff for a strategy that failed.
 const RETRY_RUNS_MAX_IN_VAIN: u64 = 1 << 20;
 
-/// What the entries that an engine foresees are worth.
+/// How accurate a strategy's cost estimates are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Forecasts {
-    /// They are what it will touch.
+    /// They count the entries that it will touch.
     Counted,
-    /// They tell the size. Within one, what runs take goes with the root of them: single changes of 1,000 rows
-    /// were foreseen to touch 7,000 to 72,000 entries and took 40 to 130 µs.
+    /// They give only the order of magnitude. Within a size class, time grows with their square root: single edits of
+    /// 1,000 rows were estimated at 7,000 to 72,000 entries and took 40 to 130 µs.
     Rough,
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct Experience {
     forecasts: Forecasts,
-    /// Seconds per foreseen entry, by size; none where nothing was run.
+    /// Seconds per estimated entry, by size class. `None` before the first run.
     rates: [Option<Rate>; SIZE_CLASSES],
-    /// Runs of any engine since this one's last, by size, and how many it waits for.
+    /// By size class: the runs of other strategies since this one's last, and how many it waits for.
     idle: [u64; SIZE_CLASSES],
     patience: [u64; SIZE_CLASSES],
-    /// Seconds per entry that was foreseen to be left, well on the way, by size.
+    /// Seconds per estimated remaining entry in the middle of a run, by size class.
     rest_rates: [Option<f64>; SIZE_CLASSES],
-    /// Seconds per entry that was really touched.
+    /// Seconds per entry actually touched.
     speed: Option<f64>,
-    /// Seconds per foreseen entry of a set-up.
+    /// Seconds per estimated entry of a setup.
     set_up_rate: Option<f64>,
-    /// Seconds that being set up would have saved so far.
+    /// Seconds that the setup would have saved so far.
     pub regret: f64,
 }
 
 impl Experience {
-    /// That of an engine that was never run.
+    /// Creates the record of a strategy that has never run.
     pub fn of(forecasts: Forecasts) -> Self {
         Self {
             forecasts,
@@ -71,7 +71,7 @@ impl Experience {
         }
     }
 
-    /// The entries to reckon with where so many were foreseen.
+    /// Returns the effective number of entries for an estimate.
     fn entries(&self, foreseen: Work) -> f64 {
         let entries = foreseen.nonzeros.max(1) as f64;
         match self.forecasts {
@@ -80,8 +80,8 @@ impl Experience {
         }
     }
 
-    /// Seconds that the work foreseen will take: as runs of its size did, or of the nearest size there is.
-    /// What smaller runs took beyond their forecasts need not grow with the size, if they came to an end.
+    /// Predicts the seconds for `work` from the nearest size class that has run. The overhead of smaller runs that
+    /// completed is not scaled up.
     pub fn foresee(&self, work: Work) -> f64 {
         let class = size_class(work);
         let entries = self.entries(work);
@@ -96,7 +96,7 @@ impl Experience {
         }
     }
 
-    /// Seconds that are left of a run that is well on its way; none before one was seen to its end.
+    /// Predicts the remaining seconds in the middle of a run. `None` until one run has completed.
     pub fn foresee_rest(&self, work: Work) -> Option<f64> {
         let distance = |at: &usize| at.abs_diff(size_class(work));
         let known = (0..SIZE_CLASSES).filter(|at| self.rest_rates[*at].is_some());
@@ -104,7 +104,7 @@ impl Experience {
         Some(work.nonzeros as f64 * rate)
     }
 
-    /// A run that was settled, with what was foreseen to be left well on its way and the seconds that were.
+    /// Records a completed run as samples of the estimated remaining work and the seconds that it took.
     pub fn ran(&mut self, left: impl Iterator<Item = (Work, f64)>) {
         let mut sums = [(0.0, 0.0); SIZE_CLASSES];
         for (work, seconds) in left {
@@ -119,43 +119,43 @@ impl Experience {
         }
     }
 
-    /// Seconds that a set-up will take.
+    /// Predicts the seconds for a setup.
     pub fn foresee_set_up(&self, work: Work) -> f64 {
         work.nonzeros as f64 * self.set_up_rate.unwrap_or(SECONDS_PER_ENTRY)
     }
 
-    /// Seconds for each entry that is really touched.
+    /// Returns the seconds per entry actually touched.
     pub fn speed(&self) -> f64 {
         self.speed.unwrap_or(SECONDS_PER_ENTRY)
     }
 
-    /// Whether it was never run for this size.
+    /// Whether the strategy has never run at this size.
     pub fn is_new_to(&self, foreseen: Work) -> bool {
         self.rates[size_class(foreseen)].is_none()
     }
 
-    /// Whether it is due for another run of this size although it lost: others have had theirs since, or
-    /// it was run to its end once only, which may have been held up.
+    /// Whether a strategy that lost should be retried at this size: its backoff has expired, or its only completed run
+    /// may have been delayed.
     pub fn is_due_again(&self, foreseen: Work) -> bool {
         let class = size_class(foreseen);
         let is_single = self.rates[class].is_some_and(|rate| rate.is_single);
         is_single || self.idle[class] >= self.patience[class].max(RETRY_RUNS)
     }
 
-    /// `work` was done in so many seconds.
+    /// Records that `work` took `seconds`.
     pub fn worked(&mut self, work: Work, seconds: f64) {
         if work.nonzeros >= PACE_ENTRIES_MIN {
             blend(&mut self.speed, seconds / work.nonzeros as f64);
         }
     }
 
-    /// A set-up, or a part of one: what was saved up pays for it, and the next part goes on with the rest.
+    /// Records a setup or one stage of it, and deducts its time from the accumulated savings.
     pub fn set_up(&mut self, work: Work, seconds: f64) {
         blend(&mut self.set_up_rate, seconds / work.nonzeros.max(1) as f64);
         self.regret = (self.regret - seconds).max(0.0);
     }
 
-    /// A run that ended settled, in so many seconds; `has_lost` where another would have taken less.
+    /// Records a run that settled the system. `has_lost` tells whether another strategy would have been faster.
     pub fn settled(&mut self, foreseen: Work, seconds: f64, has_lost: bool) {
         let class = size_class(foreseen);
         let rate = seconds / self.entries(foreseen);
@@ -173,16 +173,16 @@ impl Experience {
         };
     }
 
-    /// Another engine has had a run of this size.
+    /// Records that another strategy ran at this size.
     pub fn passed(&mut self, foreseen: Work) {
         self.idle[size_class(foreseen)] += 1;
     }
 
-    /// A run that led to nothing: so many seconds until the system is settled all the same, by another.
+    /// Records a failed run. `seconds` is the total time until another strategy settles the system.
     pub fn gave_up(&mut self, foreseen: Work, seconds: f64) {
         let class = size_class(foreseen);
         let rate = seconds / self.entries(foreseen);
-        // The better of this and the next run counts, when there is a next.
+        // The next run, if there is one, may replace this sample.
         let first =
             Rate { expected: rate, latest: [0.0, rate], is_single: false, has_settled: false };
         self.rates[class] = Some(self.rates[class].map_or(first, |known| known.after(rate)));
@@ -192,17 +192,16 @@ impl Experience {
     }
 }
 
-/// What runs of a size take, by the better of the first two and then the middle one of the latest three: a
-/// single run that was held up, as the first after a set-up is, says nothing of the next, and an engine that
-/// is left for it may not come back.
+/// The time of runs of one size class: the minimum of the first two samples, then the median of the latest three. A
+/// single delayed run must not disqualify a strategy, which might then never run again.
 #[derive(Debug, Clone, Copy)]
 struct Rate {
     expected: f64,
-    /// The run before the last, and the last.
+    /// The last two samples.
     latest: [f64; 2],
-    /// Run once, and to its end.
+    /// Whether there has been exactly one run, and it completed.
     is_single: bool,
-    /// Some run came to its end.
+    /// Whether any run has completed.
     has_settled: bool,
 }
 
@@ -222,7 +221,7 @@ fn size_class(work: Work) -> usize {
     (work.nonzeros.max(1).ilog2() / SIZE_RATIO_LOG2).min(SIZE_CLASSES as u32 - 1) as usize
 }
 
-/// Entries above all runs of a size.
+/// Returns the upper limit of a size class, in entries.
 fn largest_of(class: usize) -> f64 {
     (1_u64 << (SIZE_RATIO_LOG2 as usize * (class + 1))) as f64
 }

@@ -15,43 +15,44 @@ use crate::types::outcome::Work;
 use accounts::Accounts;
 use experience::{Experience, Forecasts};
 
-/// Relaxation may take this part of the time of the next best engine. Then it is abandoned, unless it is foreseen to end
-/// sooner than the next best would; at `BUDGET_MAX` it always is.
+/// The time budget of relaxation, as a multiple of the time of the next best strategy. Beyond `BUDGET` it is abandoned
+/// unless it is predicted to finish sooner than that strategy would. Beyond `BUDGET_MAX` it always is.
 const BUDGET: f64 = 1.0;
 const BUDGET_MAX: f64 = 3.0;
 
-/// So much it may always use up, within `BUDGET_MAX`: the next best takes its full time however near the end was,
-/// and where both are this short that is not foreseen.
+/// The minimum budget in seconds, still capped by `BUDGET_MAX`. Predictions are unreliable for runs this short, and
+/// switching discards the work done.
 const BUDGET_MIN: f64 = 300e-6;
 
-/// What is left of a run is foreseen well, by what was foreseen to be left of others, when it has taken this
-/// part of what the next best would take; it is abandoned when the rest takes more than so many times that.
+/// Once a run has used `ON_ITS_WAY` times the time of the next best strategy, its remaining time can be predicted from
+/// earlier runs. It is abandoned if that exceeds `HOPELESS` times the same time.
 const ON_ITS_WAY: f64 = 0.15;
 const HOPELESS: f64 = 1.25;
 
-/// Calls of a run whose forecasts are remembered.
+/// Maximum number of predictions that are remembered for one run.
 const COURSE_MAX: usize = 64;
 
-/// An engine that nobody has tried for a size is given a try when it is foreseen to take at most this
-/// many times the best; relaxation, which is abandoned in time, when it is foreseen to take more.
+/// A strategy that has not run at this size is tried if its predicted time is at most this multiple of the best. The
+/// limit is higher for relaxation, whose budget bounds the loss.
 const UNTRIED_MAX: f64 = 1.5;
 const UNTRIED_MAX_WITH_BUDGET: f64 = 4.0;
 
-/// One that lost is tried again while it is foreseen to take at most this many times the best.
+/// A strategy that lost is retried while its predicted time is at most this multiple of the best.
 const RETRY_MAX: f64 = 2.5;
 
-/// A system that stays unsettled for so many times of what an engine would take that is not set up.
+/// If the system stays unsettled for this multiple of the time that a strategy without its setup would need, the time
+/// counts in favor of that setup.
 const UNSETTLED_TIMES: f64 = 2.0;
 
-/// The time that one call of an engine should take.
+/// The target duration of one call of a strategy.
 const SLICE: Duration = Duration::from_millis(4);
 
-/// A set-up is made when it would have saved this part of its own time so far, which bounds what is lost
-/// whether the session goes on or not; a smaller part is enough while the system is settled.
+/// A setup starts once it would have saved this fraction of its own time, which bounds the loss whether or not more
+/// updates arrive. A smaller fraction suffices while the system is settled.
 const BUSY_PART: f64 = 0.5;
 const IDLE_PART: f64 = 0.1;
 
-/// A set-up this short is made without asking when there is nothing else to do.
+/// A setup up to this long always runs when the solver is otherwise idle.
 const IDLE_FREE: Duration = Duration::from_millis(200);
 
 /// A setup that is predicted to take longer runs in the background. Updates wait for a shorter one, which costs less
@@ -66,24 +67,24 @@ pub fn is_background(predicted: Duration, at_most: Work) -> bool {
     predicted > FOREGROUND_TIME_MAX || at_most.nonzeros > FOREGROUND_ENTRIES_MAX
 }
 
-/// One decision: who works, and for how long.
+/// A decision: which strategy runs, and for how long.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub engine: EngineName,
-    /// Foreseen until settled, the set-up included.
+    /// The predicted time until the system is settled, including the setup.
     pub predicted: Duration,
-    /// The part of it that the set-up takes.
+    /// The predicted time of the setup alone.
     pub set_up: Duration,
-    /// To be handed to [`LiveEngine::work`](crate::live::engine::LiveEngine::work).
+    /// The work limit for [`LiveEngine::work`](crate::live::engine::LiveEngine::work).
     pub entries_max: u64,
-    /// Entries until settled as the engine foresaw them, for this version of the system.
+    /// The strategy's own cost estimate for this version of the system.
     foreseen: Work,
     version: u64,
-    /// Time until it is abandoned, counted from the first call of the run.
+    /// The time after which the run is abandoned, counted from its first call.
     budget: Duration,
-    /// The run under way is given up for it.
+    /// Whether this plan abandons the current run.
     abandons: bool,
-    /// What each engine would have taken, were it set up, and its set-up.
+    /// The predicted times of all strategies and of their setups.
     others: Vec<Forecast>,
 }
 
@@ -95,18 +96,18 @@ struct Forecast {
     set_up: f64,
 }
 
-/// A run that is not at its end: several calls may be needed until settled.
+/// An unfinished run. Settling may take several calls.
 #[derive(Debug, Clone)]
 struct Run {
     engine: EngineName,
     version: u64,
     foreseen: Work,
     spent: Duration,
-    /// What was foreseen to be left before some of its calls, and what was spent until then.
+    /// Samples of the predicted remaining work and the time spent until then.
     course: Vec<(Work, Duration)>,
 }
 
-/// Chooses, and learns from what came of it.
+/// Chooses strategies, and learns from their measured times.
 #[derive(Debug, Clone)]
 pub struct Governor {
     relaxation: Experience,
@@ -114,8 +115,7 @@ pub struct Governor {
     iteration: Experience,
     run: Option<Run>,
     accounts: Accounts,
-    /// What was spent by all since it was last settled, or since that was last held against it that another
-    /// is not set up.
+    /// Seconds spent since the system was last settled, or since that time was last credited to a missing setup.
     since: f64,
 }
 
@@ -133,7 +133,7 @@ impl Default for Governor {
 }
 
 impl Governor {
-    /// Decides who works next; none where nothing is to be done, or nobody can.
+    /// Chooses the next strategy. Returns `None` if there is nothing to do or no strategy is available.
     pub fn choose(&self, offers: &[Offer]) -> Option<Plan> {
         let forecasts: Vec<Forecast> = offers.iter().map(|offer| self.forecast(offer)).collect();
         let busy: Vec<(usize, f64)> = offers
@@ -164,8 +164,7 @@ impl Governor {
         Some(Plan { abandons, ..self.plan(offers, chosen, forecasts, rival) })
     }
 
-    /// Whether a run of relaxation is on its way, and far from its end for an engine whose next best would
-    /// take `rival` seconds.
+    /// Whether a run of relaxation is far from its end, given that the next best strategy would take `rival` seconds.
     fn is_hopeless(&self, offer: &Offer, rival: f64) -> bool {
         let spent = self.accounts.spent(offer.engine).as_secs_f64();
         let rest = self.experience(offer.engine).foresee_rest(offer.predicted);
@@ -174,12 +173,12 @@ impl Governor {
             && rest.is_some_and(|rest| rest > HOPELESS * rival)
     }
 
-    /// What the set-up of an offer is foreseen to take.
+    /// Returns the predicted time of an offer's setup.
     pub fn set_up_time(&self, offer: &Offer) -> Duration {
         Duration::from_secs_f64(self.forecast(offer).set_up.min(1e9))
     }
 
-    /// Takes in what a plan came to and what it took.
+    /// Records the result and the duration of a plan.
     pub fn learn(&mut self, plan: &Plan, done: &LiveWork, took: Duration) {
         if plan.abandons
             && let Some(run) = self.run.take()
@@ -189,7 +188,7 @@ impl Governor {
         let seconds = took.as_secs_f64();
         if let LiveEnd::Prepared(_) = &done.end {
             self.learn_set_up(plan.engine, done.work, took);
-            // A set-up that showed only on the way is a part of what such runs take.
+            // A setup that became necessary during a run counts toward the time of that run.
             let is_its = |run: &&mut Run| (run.engine, run.version) == (plan.engine, plan.version);
             self.run.as_mut().filter(is_its).into_iter().for_each(|run| run.spent += took);
             return;
@@ -197,7 +196,7 @@ impl Governor {
         self.experience_mut(plan.engine).worked(done.work, seconds);
         let mut run = match self.run.take() {
             Some(run) if (run.engine, run.version) == (plan.engine, plan.version) => run,
-            // Changes came on the way: what was foreseen is foreseen anew.
+            // An update arrived during the run, so its prediction starts again.
             Some(_) | None => Run {
                 engine: plan.engine,
                 version: plan.version,
@@ -229,13 +228,12 @@ impl Governor {
         }
     }
 
-    /// Takes in what a set-up took, also one that was made in the background.
+    /// Records the duration of a setup, also of one that ran in the background.
     pub fn learn_set_up(&mut self, engine: EngineName, work: Work, took: Duration) {
         self.experience_mut(engine).set_up(work, took.as_secs_f64());
     }
 
-    /// Where changes never stop, nothing may ever be settled: what an engine that is not set up would have
-    /// done meanwhile speaks for its set-up all the same.
+    /// Credits missing setups during a continuous stream of updates, in which the system may never settle.
     fn note_never_settled(&mut self, plan: &Plan, took: f64) {
         self.since += took;
         let would_have =
@@ -268,21 +266,21 @@ impl Governor {
         }
     }
 
-    /// Gives a run up for another engine that will take so long.
+    /// Abandons a run for a strategy that is predicted to take `other`.
     fn abandon(&mut self, run: Run, other: Duration) {
-        // Also what was spent before changes came on the way.
+        // This includes the time spent before later updates arrived.
         let spent = self.accounts.abandon(run.engine, other);
         self.experience_mut(run.engine).gave_up(run.foreseen, (spent + other).as_secs_f64());
     }
 
-    /// The engine whose run is under way, if no change has come since.
+    /// Returns the index of the strategy whose run continues, if no update has arrived since.
     fn continued(&self, offers: &[Offer]) -> Option<usize> {
         let run = self.run.as_ref()?;
         let is_it = |offer: &Offer| (offer.engine, offer.version) == (run.engine, run.version);
         offers.iter().position(|offer| is_it(offer) && offer.predicted.nonzeros > 0)
     }
 
-    /// An engine that is to be tried although it is not foreseen to be the best.
+    /// Returns a strategy to explore although it is not predicted to be the best.
     fn explored(&self, offers: &[Offer], busy: &[(usize, f64)], best: f64) -> Option<usize> {
         let is_due = |&(at, price): &(usize, f64)| {
             let offer = &offers[at];
@@ -300,7 +298,7 @@ impl Governor {
         busy.iter().find(|candidate| is_due(candidate)).map(|(at, _)| *at)
     }
 
-    /// While the system is settled: the set-up that has paid for itself beforehand.
+    /// Chooses a setup that is worth running while the system is settled.
     fn choose_set_up(&self, offers: &[Offer], forecasts: Vec<Forecast>) -> Option<Plan> {
         let pays = |&at: &usize| {
             let set_up = forecasts[at].set_up;
@@ -334,7 +332,7 @@ impl Governor {
         }
     }
 
-    /// Time until an engine is abandoned whose next best would take `rival` seconds.
+    /// Returns the time budget of a strategy, given that the next best would take `rival` seconds.
     fn budget(&self, offer: &Offer, rival: f64) -> Duration {
         let spent = self.accounts.spent(offer.engine).as_secs_f64();
         let run = self.run.as_ref().filter(|run| run.engine == offer.engine);
@@ -356,8 +354,8 @@ impl Governor {
         }
     }
 
-    /// What an offer counts: a set-up counts for nothing once it has paid for itself beforehand, and in
-    /// full until then.
+    /// Returns the cost of an offer in seconds. Its setup counts in full until it would have paid for itself, and is
+    /// free afterwards.
     fn price(&self, offer: &Offer, forecast: &Forecast) -> f64 {
         let regret = self.experience(offer.engine).regret;
         let has_paid = regret >= BUSY_PART * forecast.set_up;
@@ -382,7 +380,7 @@ impl Governor {
 }
 
 impl Plan {
-    /// What the best of the others was foreseen to take, its set-up included.
+    /// Returns the predicted time of the best other strategy, including its setup.
     fn rival(&self) -> Duration {
         let others = self.others.iter().filter(|other| other.engine != self.engine);
         let least = others.map(|other| other.work + other.set_up).fold(1e6, f64::min);
@@ -391,7 +389,7 @@ impl Plan {
 }
 
 impl Run {
-    /// Before a call: what is left, as foreseen. Every other one is forgotten where there are many.
+    /// Samples the predicted remaining work before a call. Drops every other sample when there are too many.
     fn note_call(&mut self, plan: &Plan) {
         if self.course.len() >= COURSE_MAX {
             let mut at = 0;
@@ -403,8 +401,8 @@ impl Run {
         self.course.push((plan.foreseen, self.spent));
     }
 
-    /// Seconds left where what is foreseen to be left falls on as it has since half of what was spent;
-    /// infinite where it does not fall.
+    /// Extrapolates the remaining seconds from the second half of the run. Infinite if the remaining work is not
+    /// decreasing.
     fn rest(&self, left: Work) -> f64 {
         let from = self.spent / 2;
         let Some((then, at)) = self.course.iter().find(|(_, spent)| *spent >= from) else {
@@ -417,7 +415,7 @@ impl Run {
         }
     }
 
-    /// What was foreseen to be left after the beginning, and the seconds that it took.
+    /// Returns the predicted remaining work at each sample after the start, with the seconds that it actually took.
     fn on_its_way(&self) -> impl Iterator<Item = (Work, f64)> + '_ {
         let from = self.spent.mul_f64(ON_ITS_WAY);
         let late = self.course.iter().filter(move |(_, spent)| *spent > from);
