@@ -38,6 +38,22 @@
 //!
 //! The `examples` folder has a power grid with changing loads, and implicit time stepping.
 //!
+//! # What an update costs
+//!
+//! | system | strategy | one edit, against a solve from scratch |
+//! |---|---|---|
+//! | strongly diagonally dominant, with local structure | relaxation near the edit | hundreds of times faster |
+//! | sparse factors: power grids, small 2D meshes | update of the factorization | 3 to 50 times faster |
+//! | effects spread everywhere: PageRank, 3D meshes | warm-started iteration | 1 to 3 times faster |
+//!
+//! The looser [`Options::tolerance`] and [`Options::update_tolerance`] are, the more local an update stays.
+//!
+//! # Error bounds
+//!
+//! A bound is [proven](BoundKind::Proven) if `A` is strictly diagonally dominant by rows. Once a [`Solver`] has been
+//! updated, it also searches for a proof for other H-matrices, such as grounded networks. Otherwise the bound is
+//! [estimated](BoundKind::Estimated). A proven bound can be much larger than the estimate for the same `x`.
+//!
 //! # Features
 //!
 //! | feature | default | effect |

@@ -89,6 +89,7 @@ pub enum Status {
 /// on any number of threads.
 ///
 /// Reads take `&mut self` because they may compute a residual or a bound, which is cached.
+/// [`SolverExt`](crate::advanced::SolverExt) has further methods, for example to see which strategy ran.
 pub struct Solver {
     pub(crate) phases: Phases,
     cancel: CancelToken,
@@ -101,8 +102,8 @@ impl Solver {
     /// `a` is square, n × n (see [`Matrix`] for the accepted forms), and `b` has length n.
     ///
     /// # Errors
-    /// Invalid input or options, a method that does not suit `A`, or values whose magnitude lies outside 1e-30 to
-    /// 1e30. [`solve`] scales such a system and accepts it.
+    /// Invalid input or options, a method that does not suit `A`, or a system whose largest entry of `A` or of `b` has
+    /// a magnitude outside 1e-30 to 1e30. [`solve`] scales such a system and accepts it.
     pub fn new(
         a: impl Into<Matrix>,
         b: impl Into<Vec<f64>>,
@@ -170,6 +171,9 @@ impl Solver {
 
     /// Works until `x` solves the current system and the solver is [idle](Status::Idle).
     ///
+    /// That includes setups for later updates, so the call after the first update may take several times as long as a
+    /// solve from scratch. To get `x` as early as possible, use [`step`](Self::step).
+    ///
     /// # Errors
     /// As [`step`](Self::step).
     pub fn settle(&mut self) -> Result<(), Error> {
@@ -185,6 +189,21 @@ impl Solver {
     /// # Errors
     /// The current system cannot be solved, or the solve was cancelled. The solver stays usable: `x` is its best
     /// iterate, and the next update starts a new attempt. A cancelled solve resumes after [`CancelToken::reset`].
+    ///
+    /// ```
+    /// use weir_solver::{CancelToken, Options, Solver, Status, gallery};
+    ///
+    /// let (a, b) = gallery::poisson_2d(100, 1)?.into_parts();
+    /// let mut solver = Solver::new(a, b, Options::default())?;
+    /// let token = CancelToken::new();
+    /// solver.set_cancel_token(token.clone()); // another thread may call token.cancel()
+    ///
+    /// while solver.step(100_000)? == Status::Solving {
+    ///     println!("residual norm {:.1e}", solver.residual_norm());
+    /// }
+    /// assert!(solver.is_settled());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn step(&mut self, budget: u64) -> Result<Status, Error> {
         let mut timer = StepTimer::start(self.clock.as_ref());
         self.phases.replan();
@@ -225,8 +244,8 @@ impl Solver {
         }
     }
 
-    /// Returns `x[index]` and a bound on its error, or `None` if `index ≥ n`. O(1) for a settled system whose bound is
-    /// proven, otherwise up to O(n).
+    /// Returns `x[index]` and a bound on its error, or `None` if `index ≥ n`. The first read after an update may take
+    /// O(nnz) to compute the bound. Further reads of a settled system with a proven bound take O(1).
     pub fn entry(&mut self, index: usize) -> Option<(f64, StatedBound)> {
         match self.phases.get_mut() {
             Phase::Cold(cold) => {
@@ -299,7 +318,7 @@ impl Solver {
     }
 
     /// Makes [`step`](Self::step) and [`settle`](Self::settle) return
-    /// [`ErrorKind::Cancelled`](crate::ErrorKind::Cancelled) while `token` is cancelled.
+    /// [`ErrorKind::Cancelled`](crate::ErrorKind::Cancelled) instead of working, while `token` is cancelled.
     pub fn set_cancel_token(&mut self, token: CancelToken) {
         match self.phases.get_mut() {
             Phase::Cold(cold) => cold.heed(token.clone()),

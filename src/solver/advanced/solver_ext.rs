@@ -213,6 +213,8 @@ pub trait SolverExt: Sized {
     fn suffer(&mut self, fault: MemoryFault);
 }
 
+// Hidden, so that the page of `Solver` lists only the everyday API.
+#[doc(hidden)]
 impl SolverExt for Solver {
     fn open(
         system: LinearSystem,

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use sprs::{CsMatI, SpIndex, TriMatI};
+use sprs::{CsMatI, CsMatViewI, SpIndex, TriMatI};
 
 use crate::sparse::system::{LinearSystem, MatrixArrays, SystemFault, SystemMember};
 
@@ -116,6 +116,12 @@ impl<I: SpIndex, P: SpIndex> From<CsMatI<f64, I, P>> for Matrix {
 impl<I: SpIndex, P: SpIndex> From<&CsMatI<f64, I, P>> for Matrix {
     fn from(matrix: &CsMatI<f64, I, P>) -> Self {
         matrix.clone().into()
+    }
+}
+
+impl<I: SpIndex, P: SpIndex> From<CsMatViewI<'_, f64, I, P>> for Matrix {
+    fn from(matrix: CsMatViewI<'_, f64, I, P>) -> Self {
+        matrix.to_owned().into()
     }
 }
 

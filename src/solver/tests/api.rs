@@ -44,6 +44,7 @@ fn every_form_of_a_matrix_gives_the_same_solution() {
         Matrix::from_csc(3, [0_u32, 2, 4, 5], [0_u32, 2, 0, 1, 2], [4.0, 1.0, 2.0, 5.0, 4.0]),
         coo.to_csr::<usize>().into(),
         (&coo.to_csc::<u32>()).into(),
+        coo.to_csr::<u32>().view().into(),
         coo.into(),
     ];
     for a in forms {
@@ -78,7 +79,7 @@ fn malformed_input_is_a_typed_error() {
 }
 
 #[test]
-fn extreme_magnitudes_are_solved_once_but_not_kept_live() {
+fn extreme_magnitudes_are_solved_once_but_cannot_be_updated() {
     let a = Matrix::from_triplets(1, [(0, 0, 1e-200)]);
     let x = solve(a.clone(), [2e-200], Options::default()).unwrap().x;
     assert!((x[0] - 2.0).abs() < 1e-15);

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A flag that interrupts a solve from another thread. Clones share the flag.
 ///
-/// The solver checks it between iterations, and every few milliseconds during a factorization.
+/// The solver checks it between iterations, and every few milliseconds during a numeric factorization. The
+/// fill-reducing ordering before it cannot be interrupted.
 #[derive(Debug, Clone, Default)]
 pub struct CancelToken(Arc<AtomicBool>);
 

@@ -147,9 +147,9 @@ pub struct Options {
     /// Relative residual tolerance, in `(0, 1)`. A solution has `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`, and the residual of each
     /// row is small relative to the scale of that row. Default: 1e-8.
     pub tolerance: f64,
-    /// Live systems only: the largest residual that any row may have after an update, relative to the mean absolute
-    /// change that the update made to the rows it touched. In `[0, 1)`; 0 disables the criterion.
-    /// Default: 1e-6.
+    /// A second tolerance for a [`Solver`](crate::Solver), so that small updates are not lost below `tolerance`. After an
+    /// update, the residual of every row is at most this fraction of the update's size: the mean absolute change that it
+    /// made to the residuals of the rows it touched. In `[0, 1)`; 0 disables it. Default: 1e-6.
     ///
     /// An update so small that this limit comes close to the rounding errors of the system needs a step of extra-precise
     /// refinement. Without a factorization, that costs about as much as a solve from scratch. Use 0 if `tolerance` alone

@@ -33,9 +33,9 @@ pub struct Undetermined {
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Freedom {
-    /// The same constant to all: their rows add up to 0.
+    /// The same constant can be added to all unknowns of the part. Their rows sum to 0.
     Constant,
-    /// Anything: nothing is stored in their column.
+    /// The unknown can have any value, because its column is empty.
     Anything,
     /// Multiples of one vector.
     Vector,

@@ -46,7 +46,8 @@ pub struct RhsPlace {
 /// Edits of `b` and of entries of `A` that are applied atomically. Indices count from 0.
 ///
 /// Edits of the same value take effect in order. Setting an entry of `A` to 0 deletes it, and editing one that is not
-/// stored creates it. To keep `A` symmetric, edit both `(i, j)` and `(j, i)` in one update.
+/// stored creates it. To keep `A` symmetric, edit both `(i, j)` and `(j, i)` in one update. The number of unknowns
+/// is fixed.
 ///
 /// ```
 /// use weir_solver::Update;
@@ -134,11 +135,12 @@ impl Update {
         self
     }
 
-    /// Sets `b[i]` to `values[i]` for every index of `values`.
+    /// Sets consecutive entries: `b[first_row + i]` becomes `values[i]`.
     #[must_use]
-    pub fn replace_rhs(mut self, values: &[f64]) -> Self {
-        (values.iter().enumerate())
-            .for_each(|(row, value)| self.edit_rhs(row, Change::Set(*value), None));
+    pub fn set_rhs_range(mut self, first_row: usize, values: &[f64]) -> Self {
+        for (i, value) in values.iter().enumerate() {
+            self.edit_rhs(first_row.saturating_add(i), Change::Set(*value), None);
+        }
         self
     }
 
@@ -150,6 +152,8 @@ impl Update {
     }
 
     /// Adds `value` to `A[row, col]`. The entry need not be stored yet.
+    ///
+    /// To remove an entry, set it to 0. Subtracting it may leave a rounding residue, and with it a nearly singular `A`.
     #[must_use]
     pub fn add_entry(mut self, row: usize, col: usize, value: f64) -> Self {
         self.edit_entry(row, col, Change::Add(value), None);
@@ -187,16 +191,12 @@ impl Update {
         self.len() == 0
     }
 
-    /// One delta with the effect of all of them in their order, if all of them hold: the last writer
-    /// wins a value, sums are added up (and so rounded otherwise than one by one).
+    /// Combines updates into one with the same effect, up to the rounding of sums.
     ///
-    /// A later `old_value` is compared with what the earlier edits leave where that is known, and
-    /// dropped when it agrees. Edits that cannot be joined without knowing the system stay apart, in
-    /// their order: an `old_value` after an addition to an unknown value, a comparison that must fail,
-    /// an invalid number. So a fault of one delta is a fault of the merged one, but for an overflow of
-    /// an unknown value on the way to a finite one.
+    /// Edits of the same value are joined where that is possible without knowing the system. The result is rejected if
+    /// one of the updates would be, except for an overflow in an intermediate sum.
     ///
-    /// O(m log m) for m edits in all; the edits come out sorted by place.
+    /// O(m log m) for m edits. The edits of the result are sorted by position.
     pub fn merged(deltas: impl IntoIterator<Item = Self>) -> Self {
         let mut merged = Self::default();
         for delta in deltas {
@@ -208,7 +208,7 @@ impl Update {
         merged
     }
 
-    /// See [`Update::merged`].
+    /// Appends `later`, as [`merged`](Self::merged) does.
     pub fn merge(&mut self, later: Self) {
         *self = Self::merged([std::mem::take(self), later]);
     }
