@@ -156,13 +156,14 @@ impl Solver {
 
     /// Applies all edits of `update` or none, and returns the new [`version`](Self::version).
     ///
-    /// `x` does not change until the next [`settle`](Self::settle) or [`step`](Self::step), so several updates can be
+    /// `x` does not follow until the next [`settle`](Self::settle) or [`step`](Self::step), so several updates can be
     /// solved together. Updates are accepted at any time, also before the first solution and after a failed solve.
-    /// O(1) per edit; the first call also takes O(nnz).
+    /// O(1) per edit. The first call also takes O(nnz), and resets an unfinished first solve to its best iterate.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidUpdate`](crate::ErrorKind::InvalidUpdate) for an index out of range, a value that is not
-    /// finite or exceeds 1e30, or a failed compare-and-set. The system is then unchanged.
+    /// finite or exceeds 1e30, a failed compare-and-set, or too many new entries (`A` may grow to 4 nnz + 64 n, within the
+    /// memory limit). The system is then unchanged.
     pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
         let live = self.phases.go_live()?;
         live.apply(update).map_err(Diagnosis::Update)?;

@@ -6,10 +6,11 @@ use crate::cold::Engine;
 use crate::cold::midway::hidden_error;
 use crate::direct::{Direct, Shape};
 use crate::method::{Method, hybrid};
-use crate::sparse::iterate::Advance;
+use crate::sparse::iterate::{Advance, Problem};
 use crate::sparse::system::LinearSystem;
 use crate::sparse::{kernel, residual};
 use crate::types::accuracy::{Accuracy, BoundKind, StatedBound};
+use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Outcome, StopReason};
 
 /// Unknowns up to which a factorisation judges every iterated `x`: some milliseconds.
@@ -122,6 +123,10 @@ impl Engine {
         let order_max = if is_suspect && is_solved { SUSPECT_JUDGED_MAX } else { JUDGED_MAX };
         let judged =
             self.error_by_refinement(self.system().order() <= order_max || (is_solved && may_hide));
+        if matches!(self.outcome, Some(Outcome::Stopped(_))) {
+            // An iteration that has failed may not have seen the slow modes at all.
+            return judged;
+        }
         judged.or_else(|| Some(self.error_by_course()?.max(self.scaling.unscale_x(hidden))))
     }
 
@@ -147,7 +152,9 @@ impl Engine {
         if self.outcome.is_none() || !self.undetermined().is_empty() {
             return None;
         }
-        let problem = self.problem();
+        // Reading a bound must complete after a cancellation too. `flops_max` limits the time.
+        let never = CancelToken::new();
+        let problem = Problem { unwanted: &never, ..self.problem() };
         let flops_max = hybrid::direct_flops_max(&self.analysis);
         let mut direct =
             Direct::new(Shape::General, self.choice.options.memory_bytes_max, flops_max);

@@ -56,3 +56,21 @@ pub(crate) fn inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])) -> f64 
     solve(&mut probe);
     if probe.iter().all(|it| it.is_finite()) { kernel::max_abs(&probe) / norm } else { f64::MAX }
 }
+
+/// Whether a solve with the factor has a backward error below √ε in every row. Costs one solve and two products.
+///
+/// Without pivoting, a tiny pivot can erase entries of `A`. Iterative refinement does not always notice: its corrections
+/// may be tiny although `x` is wrong.
+pub(super) fn is_backward_stable(problem: &Problem, factor: &Factor) -> bool {
+    let rows = problem.rows;
+    let mut rhs = vec![0.0; rows.count()];
+    rows.product(&dependence::probe(rows.count()), &mut rhs);
+    let mut z = rhs.clone();
+    factor.solve(&mut z);
+    let limit = f64::EPSILON.sqrt() * kernel::max_abs(&z);
+    (0..rows.count()).all(|row| {
+        let terms = rows.entries(row).map(|(col, a)| (a * z[col as usize], a.abs()));
+        let (product, norm) = terms.fold((0.0, 0.0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+        (rhs[row] - product).abs() <= limit * norm
+    })
+}

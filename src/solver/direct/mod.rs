@@ -324,7 +324,11 @@ impl Direct {
                     let negative = fill::negative_pivots(&symbolic, &values);
                     description += &format!(", {negative} negative eigenvalues");
                 }
-                self.phase = Phase::Factored(Factor::Symmetric { symbolic, values, kind, fill });
+                let factor = Factor::Symmetric { symbolic, values, kind, fill };
+                if kind == Symmetric::Ldlt && !condition::is_backward_stable(problem, &factor) {
+                    return self.fall_back_to_lu("LDLᵀ met a pivot that is too small", work);
+                }
+                self.phase = Phase::Factored(factor);
                 Advance::Prepared(Preparation { description, work })
             }
             (Err(seen), Symmetric::Llt) => {

@@ -10,6 +10,7 @@ use weir_solver::{
 };
 
 use super::oracle::{Dense, Draws, dense_of, dense_solution, residual_norm};
+use super::proof::exact;
 
 fn triplets(a: &Dense) -> Matrix {
     let entries = (0..a.len()).flat_map(|i| (0..a.len()).map(move |j| (i, j, a[i][j])));
@@ -217,6 +218,95 @@ fn a_cancelled_solver_does_no_work() {
     assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::Cancelled);
     assert_eq!(solver.solution().iterations, 0);
     assert_eq!(solver.error_bound().kind, BoundKind::None, "nothing is known of x = 0");
+}
+
+#[test]
+fn a_cancelled_solver_can_be_read_updated_and_given_a_new_token() {
+    let (mut solver, token) = (poisson(17, MethodName::Cg), CancelToken::new());
+    solver.set_cancel_token(token.clone());
+    solver.settle().unwrap();
+    token.cancel();
+    assert!(solver.error_bound().absolute < 1e-4);
+    assert_eq!(solver.apply(&Update::new()), Ok(1));
+
+    // Every version of a singular system is solved from scratch.
+    let a = triplets(&vec![vec![1.0, -1.0], vec![-1.0, 1.0]]);
+    let mut solver = Solver::new(a, [1.0, -1.0], Options::default()).unwrap();
+    token.reset();
+    solver.set_cancel_token(token.clone());
+    solver.settle().unwrap();
+    solver.apply(&Update::new().set_rhs_range(0, &[2.0, -2.0])).unwrap();
+    assert_eq!(solver.step(0), Ok(Status::Solving));
+    token.cancel();
+    solver.set_cancel_token(CancelToken::new());
+    solver.settle().unwrap();
+    assert_eq!(solver.x(), [1.0, -1.0]);
+}
+
+#[test]
+fn a_tiny_diagonal_of_an_indefinite_matrix_does_not_spoil_the_solution() {
+    for tiny in [1e-8, 1e-12, 1e-16, 1e-20, 1e-28] {
+        let small = vec![vec![tiny, -0.7], vec![-0.7, 0.700000000002]];
+        let mut large = vec![vec![0.0; 6]; 6];
+        let diagonal = [(0, 0, 1e-12), (1, 1, tiny), (3, 3, 3e8), (4, 4, 2.3), (5, 5, -0.7)];
+        let rest =
+            [(0, 1, -2.0), (0, 3, -2.0), (1, 2, -3.0), (2, 3, 0.3), (3, 4, -0.3), (4, 5, -1.0)];
+        for (i, j, value) in diagonal.into_iter().chain(rest) {
+            (large[i][j], large[j][i]) = (value, value);
+        }
+        for (a, b) in [(small, vec![-7e7, -7e-13]), (large, vec![0.0, 3e11, 0.0, 0.0, 0.0, 0.0])] {
+            let solution = solve(triplets(&a), b.clone(), Options::default()).unwrap();
+            let exact = exact::solution(&a.concat(), &b).unwrap();
+            let bound = solution.error_bound().absolute;
+            for (exact, x) in exact.iter().zip(&solution.x) {
+                exact::assert_within(&exact::error(exact, *x), bound, tiny);
+            }
+        }
+    }
+}
+
+#[test]
+fn no_estimate_is_given_where_nothing_supports_it() {
+    let a = triplets(&vec![vec![1.0, 2.0], vec![2.0, 1.0]]);
+    let mut solver = Solver::new(a, [1.0, 1.0], Options::default()).unwrap();
+    solver.settle().unwrap();
+    solver.apply(&Update::new().set_entry(1, 1, 4.000001)).unwrap();
+    assert_eq!(solver.error_bound().kind, BoundKind::None, "A is now nearly singular");
+
+    let (a, b) = gallery::poisson_2d(40, 1).unwrap().into_parts();
+    let options = Options { method: MethodName::Cg, iterations_max: 1, ..Options::default() };
+    let mut solver = Solver::new(a, b, options).unwrap();
+    assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::IterationLimit);
+    assert_eq!(solver.error_bound().kind, BoundKind::None, "the iteration has failed");
+}
+
+#[test]
+fn values_near_underflow_cause_neither_a_livelock_nor_a_false_proof() {
+    let scalar = |a: f64| Matrix::from_triplets(1, [(0, 0, a)]);
+    let options = Options { memory_bytes_max: 1, update_tolerance: 1e-300, ..Options::default() };
+    let mut solver = Solver::new(scalar(0.01), [0.0], options).unwrap();
+    solver.settle().unwrap();
+    solver.apply(&Update::new().set_rhs(0, 1e-170).set_entry(0, 0, -1e-320)).unwrap();
+    assert_ne!(solver.step(100_000), Ok(Status::Solving));
+
+    let mut solver = Solver::new(scalar(1.0), [1.0], Options::default()).unwrap();
+    for (a, b) in [(0.0, 1.0), (1e-170, 1.0), (1.0, 0.0)] {
+        solver.apply(&Update::new().set_entry(0, 0, a).set_rhs(0, b)).unwrap();
+        assert_eq!(solver.settle().is_ok(), a != 0.0);
+    }
+    solver.apply(&Update::new().set_rhs(0, 1e-170)).unwrap();
+    assert!(solver.error_bound().absolute >= (solver.x()[0] - 1e-170).abs());
+}
+
+#[test]
+fn a_clock_that_jumps_is_harmless() {
+    let (mut solver, readings) = (poisson(4, MethodName::Hybrid), AtomicU64::new(0));
+    let times = [Duration::ZERO, Duration::MAX];
+    solver.set_clock(move || times[readings.fetch_add(1, Ordering::Relaxed) as usize % 2]);
+    for row in 0..16 {
+        solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
+        solver.settle().unwrap();
+    }
 }
 
 proptest! {

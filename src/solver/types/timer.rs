@@ -7,6 +7,9 @@ use crate::types::outcome::Work;
 /// The time per matrix entry on one core that is assumed when nothing is measured.
 const NANOSECONDS_PER_ENTRY: u64 = 2;
 
+/// A longer lap is a jump of the caller's clock. The limit keeps sums of laps from overflowing.
+const LAP_MAX: Duration = Duration::from_secs(86_400);
+
 /// Measures or models how long each piece of work took.
 pub trait Timer {
     /// Returns the time since the previous call, during which `work` was done.
@@ -43,6 +46,6 @@ impl Timer for StepTimer<'_> {
         self.total += work;
         let Some((now, last)) = &mut self.clock else { return modeled_time(work) };
         let previous = std::mem::replace(last, now());
-        last.saturating_sub(previous)
+        last.saturating_sub(previous).min(LAP_MAX)
     }
 }

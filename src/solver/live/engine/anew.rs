@@ -16,12 +16,16 @@ use crate::live::report::Settlement;
 use crate::sparse::kernel;
 use crate::sparse::system::LinearSystem;
 use crate::types::accuracy::{Accuracy, BoundKind, StatedBound};
+use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
 use crate::types::outcome::{Outcome, Preparation, Refusal, Step, StopReason, Work};
 use crate::types::undetermined::Undetermined;
 
 /// The range of tolerances for a correction solve. Below it, the correction has a rounding floor of its own.
 const CORRECTION_TOLERANCES: (f64, f64) = (1e-12, 1e-2);
+
+/// Correction solves for one version. Each gains up to 12 digits, and live values span 60.
+const CORRECTIONS_MAX: u32 = 8;
 
 /// Who solves the whole system, and what was found out so.
 #[derive(Debug, Default)]
@@ -34,6 +38,8 @@ pub(super) struct Anew {
     /// The version that changed the matrix last.
     matrix_version: u64,
     verdict: Option<Verdict>,
+    /// The version that was corrected last, and how many times.
+    corrections: (u64, u32),
 }
 
 /// A solve that is under way.
@@ -234,7 +240,10 @@ impl LiveEngine {
         }
         // One correction gains at most 12 digits. Another one follows if this one started above the floor and paid off.
         let (before, after) = (engine.rhs_norm(), engine.true_residual_norm());
-        let needs_more = before > self.reachable_limit()
+        let (last, count) = self.anew.corrections;
+        self.anew.corrections = (version, if last == version { count + 1 } else { 1 });
+        let needs_more = self.anew.corrections.1 < CORRECTIONS_MAX
+            && before > self.reachable_limit()
             && self.updates.limit() < after
             && after < 1e-3 * before;
         self.updates.is_refined = is_current && !needs_more;
@@ -427,6 +436,10 @@ impl Anew {
     /// Nothing that was found out counts any more.
     pub fn forget(&mut self) {
         (self.running, self.reusable, self.verdict) = (None, None, None);
+    }
+
+    pub fn heed(&mut self, token: &CancelToken) {
+        self.running.iter_mut().for_each(|running| running.engine.heed(token.clone()));
     }
 
     pub fn retire(&mut self) {

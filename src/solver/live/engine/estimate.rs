@@ -39,6 +39,15 @@ impl NormEstimate {
         self.changes += 1;
     }
 
+    /// Whether `A` has changed by so much that it may now be singular, and `x` has not moved since.
+    pub fn is_outdated(&self) -> bool {
+        self.inverse_norm() * self.moved >= 0.5
+    }
+
+    fn inverse_norm(&self) -> f64 {
+        self.known.max(self.probed.map_or(0.0, |(_, norm)| norm))
+    }
+
     pub fn changes(&self) -> usize {
         self.changes
     }
@@ -60,7 +69,7 @@ impl NormEstimate {
 
     /// What the error of `x` is estimated to be at most, where the norm of the true residual is at most this.
     pub fn error(&self, residual_norm: f64) -> Option<f64> {
-        let known = self.known.max(self.probed.map_or(0.0, |(_, norm)| norm));
+        let known = self.inverse_norm();
         let error = SAFETY * known * residual_norm;
         (known > 0.0 && error.is_finite()).then_some(error)
     }

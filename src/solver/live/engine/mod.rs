@@ -545,6 +545,9 @@ impl LiveEngine {
         }
         let stretch = self.live.take_stretch();
         self.estimate.follow(stretch);
+        if !self.is_settled() && self.estimate.is_outdated() {
+            return StatedBound::NONE;
+        }
         let unseen = (self.live.drift() + self.rounding()) * (self.live.order() as f64).sqrt();
         match self.estimate.error(self.live.residual_norm() + unseen) {
             Some(error) => StatedBound::stated(BoundKind::Estimated, error, size),
@@ -626,6 +629,7 @@ impl LiveEngine {
     /// Leaves a factorisation off as soon as `unwanted` is set.
     pub fn heed(&mut self, unwanted: CancelToken) {
         self.iteration.heed(unwanted.clone());
+        self.anew.heed(&unwanted);
         self.unwanted = unwanted;
     }
 

@@ -107,7 +107,8 @@ impl Held {
         if live.measurements() != measurements {
             kept = self.kept(live, row_max);
         }
-        (kept + live.drift() / self.w_least + rounding) * UP
+        let underflow = if row_max > 0.0 { f64::MIN_POSITIVE } else { 0.0 };
+        (kept + live.drift() / self.w_least + rounding + underflow) * UP
     }
 
     /// `maxᵢ |rᵢ| / wᵢ` of the residual as kept. O(n).

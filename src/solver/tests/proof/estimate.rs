@@ -60,7 +60,10 @@ fn count(is_symmetric: bool, systems: usize) -> (u32, u32) {
             live.apply(&delta).unwrap();
             let Some(x) = dense_solution(&a, &b) else { continue };
             let bound = live.error_bound();
-            assert_eq!(bound.kind, BoundKind::Estimated);
+            if bound.kind == BoundKind::None {
+                // The unsettled changes of A have added up to so much that it could be singular.
+                break;
+            }
             let kept = live.copy_x();
             let error = x.iter().zip(&kept).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
             states += 1;
@@ -75,8 +78,8 @@ fn an_estimate_is_hardly_ever_below_the_true_error() {
     for is_symmetric in [true, false] {
         let (states, below_truth) = count(is_symmetric, 1_000);
         println!("symmetric {is_symmetric}: {below_truth} of {states} below the true error");
-        assert!(states > 9_000, "{states}");
-        // 9 of the 20,000 were when this was written; 1 in 500 would be too many.
+        assert!(states > 5_000, "{states}");
+        // 1 in 500 would be too many.
         assert!(500 * below_truth <= states, "{below_truth} of {states}");
     }
 }
