@@ -259,7 +259,10 @@ impl Solver {
     }
 
     /// Returns an upper bound on the absolute error of each entry of `x`, against the exact solution of the current
-    /// system. It includes updates that are not settled yet. O(nnz) at most.
+    /// system. O(nnz) at most.
+    ///
+    /// A proven bound holds at any time, also while updates are not settled. An estimated bound is meant for a settled
+    /// system: a pending update can excite a direction of `A` that the estimate has not seen yet.
     pub fn error_bound(&mut self) -> StatedBound {
         match self.phases.get_mut() {
             Phase::Cold(cold) => cold.current_error_bound(),

@@ -299,6 +299,19 @@ fn values_near_underflow_cause_neither_a_livelock_nor_a_false_proof() {
 }
 
 #[test]
+fn an_update_that_changes_nothing_leaves_a_solution_at_the_rounding_floor_settled() {
+    let a = triplets(&vec![vec![1.000001, -1.0], vec![-1.0, 1.0]]);
+    let mut solver = Solver::new(a, [1.0, 0.3], Options::default()).unwrap();
+    for update in [Update::new(), Update::new().add_rhs(1, 0.0)] {
+        solver.settle().unwrap();
+        solver.apply(&update).unwrap();
+        solver.settle().unwrap();
+        solver.residual_norm();
+        assert!(solver.is_settled());
+    }
+}
+
+#[test]
 fn a_clock_that_jumps_is_harmless() {
     let (mut solver, readings) = (poisson(4, MethodName::Hybrid), AtomicU64::new(0));
     let times = [Duration::ZERO, Duration::MAX];

@@ -438,6 +438,13 @@ impl Anew {
         (self.running, self.reusable, self.verdict) = (None, None, None);
     }
 
+    /// Lets the verdict on the previous version stand for `version`, which is the same system.
+    pub fn carry_verdict_to(&mut self, version: u64) {
+        if let Some(verdict) = self.verdict.as_mut().filter(|it| it.version + 1 == version) {
+            verdict.version = version;
+        }
+    }
+
     pub fn heed(&mut self, token: &CancelToken) {
         self.running.iter_mut().for_each(|running| running.engine.heed(token.clone()));
     }

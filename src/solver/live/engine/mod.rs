@@ -202,6 +202,11 @@ impl LiveEngine {
         self.solved = solved;
         self.look_of_run = None;
         self.version += 1;
+        let changes_nothing = applied.rhs.iter().all(|it| it.old == it.new)
+            && applied.entries.iter().all(|it| it.old == it.new);
+        if changes_nothing {
+            self.anew.carry_verdict_to(self.version);
+        }
         for change in &applied.rhs {
             self.tolerance.rhs_changed(change.old, change.new);
             self.path.iter_mut().for_each(|path| path.rhs_changed(change));
