@@ -3,8 +3,8 @@
 use super::factor::Factor;
 use super::{columns, dependence, refinement};
 use crate::sparse::iterate::Problem;
-use crate::sparse::kernel;
 use crate::sparse::system::Rows;
+use crate::sparse::{kernel, solved};
 
 /// Steps of Hager's method. It nearly always converges in two.
 const STEPS_MAX: usize = 4;
@@ -68,9 +68,11 @@ pub(super) fn is_backward_stable(problem: &Problem, factor: &Factor) -> bool {
     let mut z = rhs.clone();
     factor.solve(&mut z);
     let limit = f64::EPSILON.sqrt() * kernel::max_abs(&z);
-    (0..rows.count()).all(|row| {
-        let terms = rows.entries(row).map(|(col, a)| (a * z[col as usize], a.abs()));
-        let (product, norm) = terms.fold((0.0, 0.0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
-        (rhs[row] - product).abs() <= limit * norm
+    let mut product = vec![0.0; rows.count()];
+    rows.product(&z, &mut product);
+    // The norm of a row is at least its entry of `rhs`, so it rarely has to be computed.
+    (rhs.iter().zip(product).enumerate()).all(|(row, (rhs, product))| {
+        let residual = (rhs - product).abs();
+        residual <= limit * rhs.abs() || residual <= limit * solved::row_norm(rows, row)
     })
 }

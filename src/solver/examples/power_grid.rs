@@ -13,7 +13,7 @@ use weir_solver::{Options, Solver, Update, sprs};
 
 const GRID: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios/systems/case9241pegase");
 const BUS: usize = 100;
-const CHANGES: u32 = 1_000;
+const CHANGES: u32 = 200;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let a = sprs::io::read_matrix_market::<f64, usize, _>(format!("{GRID}.mtx"))?;
