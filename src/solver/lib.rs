@@ -5,13 +5,13 @@
 //! use weir_solver::{Matrix, Options, Solver, Update};
 //!
 //! fn main() -> Result<(), weir_solver::Error> {
-//!     let a = Matrix::from_triplets(2, [(0, 0, 4.0), (0, 1, -1.0), (1, 0, -1.0), (1, 1, 3.0)]);
+//!     let entries = [(0, 0, 4.0), (0, 1, -1.0), (1, 0, -1.0), (1, 1, 3.0)];
+//!     let a = Matrix::from_triplets(2, entries);
 //!     let mut solver = Solver::new(a, [3.0, 2.0], Options::default())?;
 //!     solver.settle()?; // x = [1, 1]
 //!
 //!     solver.apply(&Update::new().add_rhs(0, 4.0).set_entry(1, 1, 4.0))?;
 //!     solver.settle()?; // x = [2, 1]
-//!
 //!     let (x, bound) = (solver.x(), solver.error_bound());
 //!     println!("x = {x:?} ± {bound}");
 //!     assert!((x[0] - 2.0).abs() <= bound.absolute);
@@ -25,7 +25,7 @@
 //! |---|---|
 //! | solve once | [`solve`] |
 //! | keep a system solved | [`Solver`], [`Update`] |
-//! | supply `A` as triplets, CSR or CSC arrays, or an [`sprs`] matrix | [`Matrix`] |
+//! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
 //! | know how accurate `x` is | [`StatedBound`], [`Accuracy`] |
 //! | bound the time of a call, or interrupt it | [`Solver::step`], [`CancelToken`] |
@@ -42,8 +42,8 @@
 //!
 //! | system | strategy | one edit, against a solve from scratch |
 //! |---|---|---|
-//! | strongly diagonally dominant, with local structure | relaxation near the edit | hundreds of times faster |
-//! | sparse factors: power grids, small 2D meshes | update of the factorization | 3 to 50 times faster |
+//! | strongly diagonally dominant, with local structure | relaxation near the edit | up to hundreds of times faster |
+//! | sparse factors: power grids, small 2D meshes | update of the factorization | 3 to 10 times faster |
 //! | effects spread everywhere: PageRank, 3D meshes | warm-started iteration | 1 to 3 times faster |
 //!
 //! The looser [`Options::tolerance`] and [`Options::update_tolerance`] are, the more local an update stays.
@@ -60,7 +60,7 @@
 //! |---|---|---|
 //! | `rayon` | yes | Runs large products and setups on the rayon thread pool. The results are the same, bit for bit. |
 //! | `serde` | no | Derives `Serialize` and `Deserialize` for updates, accuracy reports and the names of methods. |
-//! | `schemars` | no | Derives `JsonSchema` for accuracy reports and the names of methods. Implies `serde`. |
+//! | `schemars` | no | Derives `JsonSchema` for analyses, diagnoses and the names of methods. Implies `serde`. |
 
 #![warn(unnameable_types)]
 
