@@ -53,10 +53,13 @@ fn disconnected_reader_releases_its_slot() {
         let found = get(server.address, &format!("{path}&wait_ms=20")).status;
         (found == status).then_some(())
     };
-    // The probe may take the slot of one reader, so there are a few more readers than slots.
-    let readers: Vec<_> =
-        (0..SLOTS + 8).map(|_| begin(server.address, &format!("{path}&wait_ms=300000"))).collect();
-    eventually("all slots are taken", || probe(503));
+    let reader = || begin(server.address, &format!("{path}&wait_ms=300000"));
+    let mut readers: Vec<_> = (0..SLOTS).map(|_| reader()).collect();
+    eventually("all slots are taken", || {
+        // The previous probe may have held the last slot while a reader arrived, so that reader is replaced.
+        readers.push(reader());
+        probe(503)
+    });
     drop(readers);
     eventually("a slot is free", || probe(200));
 }
