@@ -1,5 +1,4 @@
-//! Decides which kind of worker a piece of work goes to, so that one long step starves nobody and an inline run
-//! wakes nobody.
+//! Assigns work to a lane of workers, so that a long step starves no session and a short one needs no thread switch.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -204,7 +204,7 @@ impl FrameSender {
         self.change(node, |state| state.queue.begin_with(missed));
     }
 
-    /// Queues frames for the listener and never waits. Cost as `OutboundQueue::push`.
+    /// Queues frames for the subscriber without blocking. Costs the same as `OutboundQueue::push`.
     pub fn send(&self, announcement: &Arc<Announcement>, node: NodeId) {
         self.change(node, |state| {
             if !state.has_left {

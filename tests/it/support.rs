@@ -1,6 +1,6 @@
 //! Shared setup: the oracles of the solver's tests, and a store that can fill up.
 
-#[allow(dead_code)]
+#[allow(dead_code, reason = "the server's tests use only some of the oracles")]
 #[path = "../../src/solver/tests/oracle.rs"]
 mod oracle;
 

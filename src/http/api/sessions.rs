@@ -23,7 +23,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::status::{NodeOverview, ResidualCourse, SessionLink, SessionStatus};
 use crate::protocol::timestamp::Timestamp;
 
-/// How long a link is good for, in seconds, where nobody says, and at most.
+/// The default and maximum lifetime of a signed link, in seconds.
 const LINK_VALID_S: u64 = 3_600;
 const LINK_VALID_S_MAX: u64 = 30 * 86_400;
 
@@ -230,7 +230,7 @@ async fn link(
         unix_microseconds: i64::try_from(*expires_s).unwrap_or(0) * 1_000_000,
     });
     let link = link.map(|(link, _)| link);
-    // Browsers keep what follows a `#` to themselves, so that the link stands in nobody's log.
+    // Browsers do not send the URL fragment, so the link appears in no server log.
     let mut url = format!("{}/#session={session}", server_of(&request));
     link.iter().for_each(|link| url = format!("{url}&link={link}"));
     let created = SessionLink { url, link, expires_at };

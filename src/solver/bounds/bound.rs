@@ -9,7 +9,7 @@ use crate::sparse::system::Rows;
 /// `|x* − x|_i ≤ v_i q` with `q = max_k |r_k| / w_k` (Ostrowski 1937; see [`Witness`]).
 #[derive(Debug, Clone, Copy)]
 pub struct ErrorBound<'a> {
-    #[cfg_attr(not(test), expect(dead_code))]
+    #[cfg_attr(not(test), expect(dead_code, reason = "only tests read it"))]
     witness: &'a Witness,
     quotient_max: f64,
 }

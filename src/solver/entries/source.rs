@@ -41,7 +41,7 @@ pub enum Known<'a> {
     /// Nothing: entries are put together from `b`.
     Nothing { rhs: &'a [f64] },
     /// An `x`, whose error is put together from `b − A x`, computed row by row where it is needed.
-    #[cfg_attr(not(test), expect(dead_code))]
+    #[cfg_attr(not(test), expect(dead_code, reason = "only tests construct it"))]
     Solution { rhs: &'a [f64], x: &'a [f64] },
 }
 

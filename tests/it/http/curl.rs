@@ -125,7 +125,7 @@ fn compressed_frames_are_readable_as_soon_as_they_are_sent() {
     let head: Vec<String> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
     assert!(head.iter().any(|line| line == "content-encoding: gzip"), "{head:?}");
     assert!(head.iter().any(|line| line.starts_with("vary: Accept, Accept-Encoding")), "{head:?}");
-    // The session lives on, and nothing follows the solution until somebody changes something.
+    // The session stays open, and no frame follows the solution until the next update.
     let mut frames = lines.map(|line| serde_json::from_str::<Value>(&line).unwrap());
     let solution = frames.find(|frame| frame["type"] == "solution").unwrap();
     assert_eq!(solution["x"].as_array().unwrap().len(), 400);

@@ -59,7 +59,7 @@ pub struct Hierarchy {
     coarsest_x: Vec<f32>,
     sizes: Vec<LevelSize>,
     memory_bytes: u64,
-    #[cfg_attr(not(test), expect(dead_code))]
+    #[cfg_attr(not(test), expect(dead_code, reason = "only tests read it"))]
     peak_bytes: u64,
 }
 
