@@ -14,7 +14,7 @@ spec:
     metadata:
       labels: {app: weir}
     spec:
-      # This covers the pause of preStop, then --drain-limit, then the last writes to the Redis.
+      # This covers the pause of preStop, then --drain-timeout, then the last writes to the Redis.
       terminationGracePeriodSeconds: 60
       # Kubernetes would set variables that begin with WEIR_, as the settings of weir do.
       enableServiceLinks: false
@@ -34,10 +34,10 @@ spec:
           args:
             - serve
             - --durability=sync
-            - --drain-limit=30s
+            - --drain-timeout=30s
             - --workers=2
             - --max-memory=1GiB
-            - --max-bodies=128MiB
+            - --max-body-memory=128MiB
           env:
             - name: WEIR_KEY
               valueFrom:
@@ -67,7 +67,7 @@ spec:
               sleep: {seconds: 5}
           resources:
             requests: {cpu: 500m, memory: 2Gi}
-            # Leave room for --max-memory, twice --max-bodies, and the streams.
+            # Leave room for --max-memory, twice --max-body-memory, and the streams.
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -20,4 +20,4 @@ sessions:
     update_every: 500
     client:
       opens_at: 200us
-      leaves_at: 6 ms
+      disconnects_at: 6 ms

@@ -9,12 +9,12 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }
     costs: { starts_at: 2 ms, every: 2 ms, updates: 20, costs: 2 }
-    client: { returns_after: 3 ms }
+    client: { reconnects_after: 3 ms }
 faults:
-  - { at: 5 ms, kind: clock_ahead, lasts: 10 ms }
-  - { at: 8 ms, kind: crash, lasts: 2 ms }
-  - { at: 20 ms, kind: clock_behind, lasts: 30 ms }
-  - { at: 30 ms, kind: crash, lasts: 2 ms }
+  - { at: 5 ms, kind: clock_ahead, duration: 10 ms }
+  - { at: 8 ms, kind: crash, duration: 2 ms }
+  - { at: 20 ms, kind: clock_behind, duration: 30 ms }
+  - { at: 30 ms, kind: crash, duration: 2 ms }
 expect:
-  - { of: node-0, event: session_restored grid, after: 10 ms, by: 12 ms }
-  - { of: node-0, event: session_restored grid, after: 32 ms, by: 34 ms }
+  - { source: node-0, event: session_restored grid, after: 10 ms, by: 12 ms }
+  - { source: node-0, event: session_restored grid, after: 32 ms, by: 34 ms }

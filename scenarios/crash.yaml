@@ -10,8 +10,8 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }
     costs: { starts_at: 2 ms, every: 1 ms, updates: 20, costs: 2, entries: 1 }
-    client: { returns_after: 3 ms }
+    client: { reconnects_after: 3 ms }
 faults:
-  - { at: 6.2 ms, kind: crash, lasts: 2 ms }
-  - { at: 20 ms, kind: crash, lasts: 30 ms }
-  - { at: 55 ms, kind: restart, lasts: 1 ms }
+  - { at: 6.2 ms, kind: crash, duration: 2 ms }
+  - { at: 20 ms, kind: crash, duration: 30 ms }
+  - { at: 55 ms, kind: restart, duration: 1 ms }

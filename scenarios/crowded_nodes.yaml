@@ -11,18 +11,18 @@ node:
 sessions:
   - name: first
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
-    costs: { starts_at: 1 ms, every: 40 ms, updates: 16, costs: 2, entries: 1, unnamed_every: 2 }
-    client: { returns_after: 10 ms, listens_at: 1, sends_to: 2 }
+    costs: { starts_at: 1 ms, every: 40 ms, updates: 16, costs: 2, entries: 1, unkeyed_every: 2 }
+    client: { reconnects_after: 10 ms, subscriber_node: 1, sender_node: 2 }
   - name: second
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
     costs: { starts_at: 3 ms, every: 50 ms, updates: 16, costs: 3, entries: 1 }
-    client: { opens_at: 1 ms, returns_after: 20 ms, balanced: true }
+    client: { opens_at: 1 ms, reconnects_after: 20 ms, load_balanced: true }
   - name: third
     system: { kind: resistor_grid, side: 5 }
     costs: { starts_at: 5 ms, every: 60 ms, updates: 12, costs: 1, entries: 1, burst: 3 }
-    client: { opens_at: 2 ms, returns_after: 5 ms }
+    client: { opens_at: 2 ms, reconnects_after: 5 ms }
   - name: fourth
     system: { kind: convection_diffusion, side: 5, peclet: 10.0 }
-    costs: { starts_at: 7 ms, every: 70 ms, updates: 12, costs: 1, entries: 1, unnamed_every: 3 }
-    client: { opens_at: 3 ms, returns_after: 5 ms, sends_to: 3 }
-drawn_faults: { at_most: 6, within: 1 s, lasts: 600 ms }
+    costs: { starts_at: 7 ms, every: 70 ms, updates: 12, costs: 1, entries: 1, unkeyed_every: 3 }
+    client: { opens_at: 3 ms, reconnects_after: 5 ms, sender_node: 3 }
+random_faults: { max_count: 6, within: 1 s, duration: 600 ms }

@@ -8,9 +8,9 @@ sessions:
   - name: dominant
     system: { kind: diagonally_dominant, unknowns: 120, nonzeros: 600 }
     costs: { starts_at: 3 ms, every: 5 ms, updates: 6, costs: 1 }
-    client: { opens_at: 2 ms, returns_after: 20 ms }
+    client: { opens_at: 2 ms, reconnects_after: 20 ms }
 faults:
   - { at: 12 ms, kind: worker_panic }
-  - { at: 15 ms, kind: freeze, lasts: 30 ms }
-  - { at: 44 ms, kind: clock_ahead, lasts: 1 ms }
+  - { at: 15 ms, kind: freeze, duration: 30 ms }
+  - { at: 44 ms, kind: clock_ahead, duration: 1 ms }
   - { at: 45 ms, kind: partition }

@@ -9,10 +9,10 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }
     costs: { starts_at: 2 ms, every: 20 ms, updates: 4, costs: 2 }
-    client: { returns_after: 3 ms }
+    client: { reconnects_after: 3 ms }
 faults:
   - { at: 30 ms, kind: bit_flip }
-  - { at: 35 ms, kind: crash, lasts: 2 ms }
+  - { at: 35 ms, kind: crash, duration: 2 ms }
 expect:
-  - { of: node-0, event: restore_failed, after: 37 ms, by: 38 ms }
-  - { of: client/grid, event: begins anew, after: 37 ms, by: 45 ms }
+  - { source: node-0, event: restore_failed, after: 37 ms, by: 38 ms }
+  - { source: client/grid, event: begins anew, after: 37 ms, by: 45 ms }

@@ -29,14 +29,14 @@ sessions:
     update_every: 20
     verification_interval: 0
     client: { opens_at: 200 ms }
-  - name: altered
+  - name: corrupted
     system: { kind: poisson_2d, side: 60 }
     method: cg
     preconditioner: none
     update_every: 20
     verification_interval: 0
     memory_faults:
-      - { at: 302 ms, place: solution, row: 1800, by: 1.0 }
+      - { at: 302 ms, target: solution, row: 1800, delta: 1.0 }
     client: { opens_at: 300 ms }
   - name: standing
     system: { kind: cycle, unknowns: 200 }

@@ -9,12 +9,12 @@ node:
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 4 }
-    agents: { honest: 3, liars: 2, aggregation: median, rounds: 8, every: 20 ms }
-    client: { returns_after: 10 ms, sends_to: 1 }
+    agents: { honest: 3, byzantine: 2, aggregation: median, rounds: 8, every: 20 ms }
+    client: { reconnects_after: 10 ms, sender_node: 1 }
   - name: dominant
     node: 1
     system: { kind: diagonally_dominant, unknowns: 20, nonzeros: 80 }
-    agents: { honest: 5, liars: 2, aggregation: trimmed_mean, rounds: 5, every: 25 ms }
-    client: { returns_after: 10 ms, balanced: true }
-faults: [{ at: 400 ms, kind: crash, lasts: 500 ms }]
-drawn_faults: { at_most: 5, within: 1 s, lasts: 600 ms }
+    agents: { honest: 5, byzantine: 2, aggregation: trimmed_mean, rounds: 5, every: 25 ms }
+    client: { reconnects_after: 10 ms, load_balanced: true }
+faults: [{ at: 400 ms, kind: crash, duration: 500 ms }]
+random_faults: { max_count: 5, within: 1 s, duration: 600 ms }

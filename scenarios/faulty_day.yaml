@@ -5,15 +5,15 @@ name: a day of mixed faults
 time_limit: 12 h
 node:
   workers: 1
-  session_limit: 12 h
+  max_session_duration: 12 h
   store: { durability: interval, latency: 500us }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 8 }
     costs: { starts_at: 1 s, every: 60 s, updates: 300, costs: 2 }
-    client: { returns_after: 5 s }
+    client: { reconnects_after: 5 s }
   - name: wind
     system: { kind: convection_diffusion, side: 10, peclet: 10.0 }
     costs: { starts_at: 30 s, every: 120 s, updates: 150, costs: 1, entries: 1 }
-    client: { returns_after: 20 s }
-drawn_faults: { at_most: 200, within: 6 h, lasts: 60 s }
+    client: { reconnects_after: 20 s }
+random_faults: { max_count: 200, within: 6 h, duration: 60 s }

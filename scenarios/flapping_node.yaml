@@ -6,17 +6,17 @@ node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }
-    costs: { starts_at: 10 ms, every: 30 ms, updates: 50, costs: 2, unnamed_every: 3 }
-    client: { returns_after: 5 ms, listens_at: 1, sends_to: 2 }
+    costs: { starts_at: 10 ms, every: 30 ms, updates: 50, costs: 2, unkeyed_every: 3 }
+    client: { reconnects_after: 5 ms, subscriber_node: 1, sender_node: 2 }
 faults:
-  - { at: 400 ms, kind: lost_answers, lasts: 50 ms }
-  - { at: 550 ms, kind: one_way_cut, peer: 2, lasts: 100 ms }
-  - { at: 700 ms, kind: power_loss, lasts: 50 ms }
-  - { at: 900 ms, kind: slow_peer, lasts: 100 ms }
-  - { at: 1100 ms, kind: crash, lasts: 50 ms }
-  - { at: 1200 ms, kind: crash, lasts: 50 ms }
-  - { at: 1300 ms, kind: restart, lasts: 50 ms }
+  - { at: 400 ms, kind: lost_replies, duration: 50 ms }
+  - { at: 550 ms, kind: one_way_cut, peer: 2, duration: 100 ms }
+  - { at: 700 ms, kind: power_loss, duration: 50 ms }
+  - { at: 900 ms, kind: slow_peer, duration: 100 ms }
+  - { at: 1100 ms, kind: crash, duration: 50 ms }
+  - { at: 1200 ms, kind: crash, duration: 50 ms }
+  - { at: 1300 ms, kind: restart, duration: 50 ms }
 expect:
-  - { of: node-0, event: is back with 1 sessions, after: 700 ms, by: 800 ms }
-  - { of: node-0, event: is back with 0 sessions, after: 1100 ms, by: 1200 ms }
-  - { of: client/grid, event: comes back, after: 400 ms, by: 3 s, never: true }
+  - { source: node-0, event: is back with 1 sessions, after: 700 ms, by: 800 ms }
+  - { source: node-0, event: is back with 0 sessions, after: 1100 ms, by: 1200 ms }
+  - { source: client/grid, event: comes back, after: 400 ms, by: 3 s, never: true }

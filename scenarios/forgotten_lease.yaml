@@ -8,8 +8,8 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }
     costs: { starts_at: 1 ms, every: 50 ms, updates: 12, costs: 1 }
-    client: { returns_after: 1 ms }
+    client: { reconnects_after: 1 ms }
 faults:
-  - { at: 390 ms, kind: freeze, lasts: 100 ms }
-  - { at: 402 ms, kind: partition, lasts: 100 ms }
+  - { at: 390 ms, kind: freeze, duration: 100 ms }
+  - { at: 402 ms, kind: partition, duration: 100 ms }
   - { at: 395 ms, kind: store_loses_all }

@@ -6,10 +6,10 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 6 }
     costs: { starts_at: 5 ms, every: 2 ms, updates: 10, costs: 2 }
-    client: { returns_after: 3 ms }
+    client: { reconnects_after: 3 ms }
 faults:
-  - { at: 10 ms, kind: queue_full, lasts: 20 ms }
+  - { at: 10 ms, kind: queue_full, duration: 20 ms }
 expect:
-  - { of: client/grid/costs, event: "update 4 not answered", after: 10 ms, by: 30 ms }
-  - { of: client/grid/costs, event: "update 4 counts", after: 30 ms, by: 40 ms }
-  - { of: client/grid/costs, event: "update 10 counts", by: 100 ms }
+  - { source: client/grid/costs, event: "update 4 not answered", after: 10 ms, by: 30 ms }
+  - { source: client/grid/costs, event: "update 4 counts", after: 30 ms, by: 40 ms }
+  - { source: client/grid/costs, event: "update 10 counts", by: 100 ms }

@@ -5,20 +5,20 @@ time_limit: 180 s
 nodes: 3
 node: { store: { lease: 3 s } }
 faults:
-  - { node: 2, at: 10 s, kind: crash, lasts: 20 s }
-  - { node: 1, at: 60 s, kind: store_down, lasts: 15 s }
-  - { node: 0, at: 115 s, kind: freeze, lasts: 15 s }
+  - { node: 2, at: 10 s, kind: crash, duration: 20 s }
+  - { node: 1, at: 60 s, kind: store_down, duration: 15 s }
+  - { node: 0, at: 115 s, kind: freeze, duration: 15 s }
 expect:
-  - { of: node-0, event: "peer_found 10.0.0.2:3000", by: 2 s }
-  - { of: node-0, event: "peer_found 10.0.0.3:3000", by: 2 s }
-  - { of: node-1, event: "peer_lost 10.0.0.3:3000", after: 10 s, by: 15 s }
-  - { of: node-0, event: "peer_lost 10.0.0.3:3000", after: 10 s, by: 15 s }
-  - { of: node-0, event: "peer_found 10.0.0.3:3000", after: 30 s, by: 32 s }
-  - { of: node-0, event: "peer_lost 10.0.0.2:3000", after: 60 s, by: 65 s }
-  - { of: node-0, event: "peer_found 10.0.0.2:3000", after: 75 s, by: 77 s }
-  - { of: node-1, event: "peer_found 10.0.0.1:3000", after: 60 s, by: 110 s, never: true }
-  - { of: node-0, event: "peer_lost 10.0.0.3:3000", after: 35 s, by: 110 s, never: true }
-  - { of: node-1, event: "peer_lost 10.0.0.1:3000", after: 115 s, by: 120 s }
-  - { of: node-2, event: "peer_lost 10.0.0.1:3000", after: 115 s, by: 120 s }
-  - { of: node-1, event: "peer_found 10.0.0.1:3000", after: 130 s, by: 132 s }
-  - { of: node-0, event: "peer_lost 10.0.0.2:3000", after: 115 s, by: 130 s, never: true }
+  - { source: node-0, event: "peer_found 10.0.0.2:3000", by: 2 s }
+  - { source: node-0, event: "peer_found 10.0.0.3:3000", by: 2 s }
+  - { source: node-1, event: "peer_lost 10.0.0.3:3000", after: 10 s, by: 15 s }
+  - { source: node-0, event: "peer_lost 10.0.0.3:3000", after: 10 s, by: 15 s }
+  - { source: node-0, event: "peer_found 10.0.0.3:3000", after: 30 s, by: 32 s }
+  - { source: node-0, event: "peer_lost 10.0.0.2:3000", after: 60 s, by: 65 s }
+  - { source: node-0, event: "peer_found 10.0.0.2:3000", after: 75 s, by: 77 s }
+  - { source: node-1, event: "peer_found 10.0.0.1:3000", after: 60 s, by: 110 s, never: true }
+  - { source: node-0, event: "peer_lost 10.0.0.3:3000", after: 35 s, by: 110 s, never: true }
+  - { source: node-1, event: "peer_lost 10.0.0.1:3000", after: 115 s, by: 120 s }
+  - { source: node-2, event: "peer_lost 10.0.0.1:3000", after: 115 s, by: 120 s }
+  - { source: node-1, event: "peer_found 10.0.0.1:3000", after: 130 s, by: 132 s }
+  - { source: node-0, event: "peer_lost 10.0.0.2:3000", after: 115 s, by: 130 s, never: true }

@@ -16,16 +16,16 @@ sessions:
       decades: 12
       burst: 10
       hot_rows: 3
-      contradicted_every: 5
-    client: { returns_after: 5 ms }
+      stale_every: 5
+    client: { reconnects_after: 5 ms }
   - name: wind
     system: { kind: convection_diffusion, side: 10, peclet: 10.0 }
-    costs: { starts_at: 3 ms, every: 10 ms, updates: 40, costs: 20, decades: 6, burst: 20, contradicted_every: 5 }
-    client: { returns_after: 5 ms }
+    costs: { starts_at: 3 ms, every: 10 ms, updates: 40, costs: 20, decades: 6, burst: 20, stale_every: 5 }
+    client: { reconnects_after: 5 ms }
 faults:
-  - { at: 20 ms, kind: crash, lasts: 3 ms }
+  - { at: 20 ms, kind: crash, duration: 3 ms }
 expect:
-  - { of: client/grid/costs, event: contradiction refused, by: 1 s }
-  - { of: client/wind/costs, event: contradiction refused, by: 1 s }
-  - { of: client/grid/costs, event: contradiction counts, by: 1 s, never: true }
-  - { of: client/wind/costs, event: contradiction counts, by: 1 s, never: true }
+  - { source: client/grid/costs, event: contradiction refused, by: 1 s }
+  - { source: client/wind/costs, event: contradiction refused, by: 1 s }
+  - { source: client/grid/costs, event: contradiction counts, by: 1 s, never: true }
+  - { source: client/wind/costs, event: contradiction counts, by: 1 s, never: true }

@@ -3,7 +3,7 @@
 name: liars certify nothing
 time_limit: 60 s
 nodes: 4
-nodes_at_most: 7
+max_nodes: 7
 validators: true
 node:
   workers: 1
@@ -14,12 +14,12 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }
     costs: { starts_at: 20 ms, every: 70 ms, updates: 12, costs: 1, entries: 2 }
-    client: { returns_after: 20 ms }
+    client: { reconnects_after: 20 ms }
   # Its first owner is honest. Additions to the same rows follow each other closely.
   - name: dominant
     node: 2
     system: { kind: diagonally_dominant, unknowns: 8, nonzeros: 24 }
     costs: { starts_at: 30 ms, every: 140 ms, updates: 12, costs: 2, burst: 2, hot_rows: 2 }
-    client: { opens_at: 2 ms, returns_after: 20 ms, balanced: true }
-drawn_faults: { at_most: 8, within: 1 s, lasts: 600 ms }
-drawn_lies: { at_most: 12, within: 800 ms, lasts: 2 s }
+    client: { opens_at: 2 ms, reconnects_after: 20 ms, load_balanced: true }
+random_faults: { max_count: 8, within: 1 s, duration: 600 ms }
+random_byzantine_faults: { max_count: 12, within: 800 ms, duration: 2 s }

@@ -16,6 +16,6 @@ sessions:
     costs: { starts_at: 1.6 s, every: 1 s, updates: 3, costs: 2 }
     client: { opens_at: 600 ms }
 expect:
-  - { of: node-0, event: "session_ended second memory_budget", by: 1 s }
-  - { of: node-0, event: "session_ended third memory_budget", by: 1 s }
-  - { of: client/first/costs, event: "update 3 counts", by: 4 s }
+  - { source: node-0, event: "session_ended second memory_budget", by: 1 s }
+  - { source: node-0, event: "session_ended third memory_budget", by: 1 s }
+  - { source: client/first/costs, event: "update 3 counts", by: 4 s }

@@ -9,24 +9,24 @@ sessions:
     system: { kind: poisson_2d, side: 40 }
     costs: { starts_at: 100 ms, every: 3 s, updates: 3, costs: 1 }
     memory_faults:
-      - { at: 500 ms, place: solution, row: 800, by: 1.0 }
-      - { at: 4 s, place: matrix, row: 700, by: 1.0e-9 }
+      - { at: 500 ms, target: solution, row: 800, delta: 1.0 }
+      - { at: 4 s, target: matrix, row: 700, delta: 1.0e-9 }
   - name: lost
     system: { kind: poisson_2d, side: 40 }
     costs: { starts_at: 10.1 s, every: 3 s, updates: 2, costs: 1 }
     memory_faults:
-      - { at: 10.5 s, place: cost, row: 70, by: 1.0e-9 }
+      - { at: 10.5 s, target: cost, row: 70, delta: 1.0e-9 }
     client: { opens_at: 10 s }
   - name: solving
     system: { kind: poisson_2d, side: 40 }
     method: cg
     memory_faults:
-      - { at: 20.001 s, place: matrix, row: 70, by: 1.0e-9 }
+      - { at: 20.001 s, target: matrix, row: 70, delta: 1.0e-9 }
     client: { opens_at: 20 s }
   - name: unmended
     system: { kind: poisson_2d, side: 40 }
     auto_correction: false
     costs: { starts_at: 30.1 s, every: 3 s, updates: 2, costs: 1 }
     memory_faults:
-      - { at: 30.5 s, place: solution, row: 800, by: 1.0 }
+      - { at: 30.5 s, target: solution, row: 800, delta: 1.0 }
     client: { opens_at: 30 s }

@@ -10,18 +10,18 @@ node:
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 8 }
-    costs: { starts_at: 1 ms, every: 2 ms, updates: 25, costs: 2, entries: 1, drawn: true }
-    client: { returns_after: 5 ms }
+    costs: { starts_at: 1 ms, every: 2 ms, updates: 25, costs: 2, entries: 1, randomized: true }
+    client: { reconnects_after: 5 ms }
   - name: dominant
     system: { kind: diagonally_dominant, unknowns: 210, nonzeros: 840 }
-    costs: { starts_at: 3 ms, every: 5 ms, updates: 12, costs: 20, drawn: true }
-    client: { opens_at: 2 ms, returns_after: 20 ms }
+    costs: { starts_at: 3 ms, every: 5 ms, updates: 12, costs: 20, randomized: true }
+    client: { opens_at: 2 ms, reconnects_after: 20 ms }
   - name: wind
     system: { kind: convection_diffusion, side: 10, peclet: 10.0 }
     update_tolerance: 0
-    costs: { starts_at: 5 ms, every: 1 ms, updates: 30, costs: 1, drawn: true }
-    client: { returns_after: 1 ms }
+    costs: { starts_at: 5 ms, every: 1 ms, updates: 30, costs: 1, randomized: true }
+    client: { reconnects_after: 1 ms }
   - name: once
     system: { kind: poisson_2d, side: 30 }
-    client: { opens_at: 10 ms, returns_after: 2 ms }
-drawn_faults: { at_most: 8, within: 120 ms, lasts: 60 ms }
+    client: { opens_at: 10 ms, reconnects_after: 2 ms }
+random_faults: { max_count: 8, within: 120 ms, duration: 60 ms }

@@ -2,7 +2,7 @@
 # place of older ones, one takes nothing at all any more and is given up. None holds up another.
 name: readers that are slow or gone
 time_limit: 20 s
-node: { workers: 2, stall_limit: 300 ms }
+node: { workers: 2, stall_timeout: 300 ms }
 sessions:
   - name: quick
     system: { kind: poisson_2d, side: 40 }
@@ -17,6 +17,6 @@ sessions:
     system: { kind: poisson_2d, side: 40 }
     method: jacobi
     update_every: 1
-    client: { pause: 5 s, leaves_at: 2 s }
+    client: { pause: 5 s, disconnects_at: 2 s }
 expect:
-  - { of: node-0, event: "listener_left stalled #1 Stalled", by: 1 s }
+  - { source: node-0, event: "subscriber_left stalled #1 Stalled", by: 1 s }

@@ -9,10 +9,10 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }
     costs: { starts_at: 2 ms, every: 100 ms, updates: 40, costs: 2 }
-    client: { returns_after: 3 ms }
+    client: { reconnects_after: 3 ms }
 faults:
-  - { at: 150 ms, kind: store_down, lasts: 1.2 s }
-  - { at: 3.55 s, kind: crash, lasts: 50 ms }
+  - { at: 150 ms, kind: store_down, duration: 1.2 s }
+  - { at: 3.55 s, kind: crash, duration: 50 ms }
 expect:
-  - { of: node-0, event: no_longer_kept grid, after: 150 ms, by: 300 ms }
-  - { of: node-0, event: session_restored grid, after: 3.6 s, by: 3.7 s }
+  - { source: node-0, event: durability_lost grid, after: 150 ms, by: 300 ms }
+  - { source: node-0, event: session_restored grid, after: 3.6 s, by: 3.7 s }

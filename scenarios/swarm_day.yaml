@@ -3,7 +3,7 @@
 name: any node answers for any session
 time_limit: 60 s
 nodes: 3
-nodes_at_most: 7
+max_nodes: 7
 node:
   workers: 1
   picoseconds_per_nonzero: 100000
@@ -11,17 +11,17 @@ node:
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }
-    costs: { starts_at: 1 ms, every: 40 ms, updates: 16, costs: 2, entries: 1, unnamed_every: 1 }
-    client: { returns_after: 10 ms, listens_at: 1, sends_to: 2 }
+    costs: { starts_at: 1 ms, every: 40 ms, updates: 16, costs: 2, entries: 1, unkeyed_every: 1 }
+    client: { reconnects_after: 10 ms, subscriber_node: 1, sender_node: 2 }
   - name: dominant
     node: 1
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
-    costs: { starts_at: 3 ms, every: 50 ms, updates: 18, costs: 3, unnamed_every: 2 }
-    client: { opens_at: 2 ms, returns_after: 20 ms, balanced: true }
+    costs: { starts_at: 3 ms, every: 50 ms, updates: 18, costs: 3, unkeyed_every: 2 }
+    client: { opens_at: 2 ms, reconnects_after: 20 ms, load_balanced: true }
   # Its listener stays at the first owner, and reads slowly.
   - name: wind
     node: 2
     system: { kind: convection_diffusion, side: 4, peclet: 10.0 }
     costs: { starts_at: 5 ms, every: 200 ms, updates: 18, costs: 1, burst: 3 }
-    client: { returns_after: 5 ms, pause: 30 ms, sends_to: 0 }
-drawn_faults: { at_most: 10, within: 1200 ms, lasts: 900 ms }
+    client: { reconnects_after: 5 ms, pause: 30 ms, sender_node: 0 }
+random_faults: { max_count: 10, within: 1200 ms, duration: 900 ms }

@@ -12,20 +12,20 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 6 }
     costs: { starts_at: 1 ms, every: 20 ms, updates: 60, costs: 2, entries: 1 }
-    client: { returns_after: 5 ms }
+    client: { reconnects_after: 5 ms }
   - name: dominant
     node: 1
     system: { kind: diagonally_dominant, unknowns: 60, nonzeros: 300 }
     costs: { starts_at: 3 ms, every: 50 ms, updates: 25, costs: 5 }
-    client: { opens_at: 2 ms, returns_after: 20 ms }
+    client: { opens_at: 2 ms, reconnects_after: 20 ms }
   - name: wind
     node: 2
     system: { kind: convection_diffusion, side: 6, peclet: 10.0 }
     costs: { starts_at: 5 ms, every: 30 ms, updates: 40, costs: 1 }
-    client: { returns_after: 1 ms }
+    client: { reconnects_after: 1 ms }
   - name: plate
     node: 1
     system: { kind: poisson_2d, side: 20 }
     costs: { starts_at: 10 ms, every: 40 ms, updates: 25, costs: 1, entries: 3 }
-    client: { opens_at: 5 ms, returns_after: 5 ms }
-drawn_faults: { at_most: 6, within: 1 s, lasts: 900 ms }
+    client: { opens_at: 5 ms, reconnects_after: 5 ms }
+random_faults: { max_count: 6, within: 1 s, duration: 900 ms }

@@ -9,10 +9,10 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }
     costs: { starts_at: 2 ms, every: 1 ms, updates: 20, costs: 2, entries: 1 }
-    client: { returns_after: 3 ms }
+    client: { reconnects_after: 3 ms }
 faults:
   - { at: 6 ms, kind: worker_panic }
   - { at: 20 ms, kind: worker_panic }
 expect:
-  - { of: node-0, event: session_restored grid, after: 6 ms, by: 15 ms }
-  - { of: node-0, event: session_restored grid, after: 20 ms, by: 40 ms }
+  - { source: node-0, event: session_restored grid, after: 6 ms, by: 15 ms }
+  - { source: node-0, event: session_restored grid, after: 20 ms, by: 40 ms }

@@ -70,7 +70,8 @@ impl Client {
 
     /// Opens a live session, waits until it is solved, and returns it. `extra` adds or overrides options.
     pub fn open_session(&mut self, system: &LinearSystem, extra: Value) -> Session {
-        let mut options = json!({"live": true, "include_solution": false, "x_partial_max": 4});
+        let mut options =
+            json!({"live": true, "include_solution": false, "max_x_partial_entries": 4});
         for (name, value) in extra.as_object().expect("options are an object") {
             options[name] = value.clone();
         }
@@ -262,7 +263,7 @@ impl Storm {
 /// Returns a request for a solve with this many very short iterations, each of which is a frame.
 pub fn slow_solve(iterations: u32) -> Vec<u8> {
     let options = json!({
-        "max_iterations": iterations, "update_every": 1, "x_partial_max": 4, "tolerance": 1e-14,
+        "max_iterations": iterations, "update_every": 1, "max_x_partial_entries": 4, "tolerance": 1e-14,
         "damping": 1e-3, "verification_enabled": false, "include_solution": false,
     });
     json_request(&small_system(), "jacobi", &options)

@@ -109,7 +109,7 @@ async fn read(socket: TcpStream) -> SolvedTimes {
 /// Sends `count` updates to the sessions in turn, through one request. All must be accepted.
 fn send(address: SocketAddr, sessions: &[Session], (start, rate): (Instant, u64), count: usize) {
     let mut client = Client::connect(address);
-    let mut response = client.start_upload("POST /api/v1/swarm/costs?acknowledge=refused");
+    let mut response = client.start_upload("POST /api/v1/swarm/costs?acknowledge=rejected");
     client.upload((start, Some(rate)), count, |index| {
         let (id, row) = (&sessions[index % sessions.len()].id, index / sessions.len() * 37 % ORDER);
         let value = if index.is_multiple_of(2) { 1e-4 } else { -1e-4 };

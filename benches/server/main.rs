@@ -66,7 +66,7 @@ enum Benchmark {
 
 /// Starts a server without a store that accepts the largest standard system.
 fn start_server() -> Process {
-    Process::weir(&["--store", "none", "--max-body", "1GiB", "--max-bodies", "2GiB"])
+    Process::weir(&["--store", "none", "--max-body", "1GiB", "--max-body-memory", "2GiB"])
 }
 
 fn main() {

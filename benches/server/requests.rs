@@ -12,7 +12,7 @@ const KEY: &str = "weir_a-key-for-this-bench-alone";
 pub fn authentication(requests: u32) {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     let access = format!(
-        "keys: [{{name: a, may: [solve, change], hash: {}}}]\n\
+        "keys: [{{name: a, permissions: [solve, change], hash: {}}}]\n\
          limits: {{user: {{requests: off}}, address: {{requests: off}}}}",
         KeyHash::of(KEY)
     );

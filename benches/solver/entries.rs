@@ -39,7 +39,7 @@ fn inquire(system: LinearSystem, accuracy: f64, failure: f64) -> u64 {
         failure,
         seed: 1,
         entries_max: u64::MAX,
-        memory_bytes_max: 4 << 30,
+        max_memory_bytes: 4 << 30,
     };
     let entries = [(3, 2), (system.order() * 7 / 10, 1)];
     let mut inquiry = Inquiry::open(system, options, Patience::ENDLESS).expect("valid options");

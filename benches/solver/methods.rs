@@ -101,7 +101,7 @@ fn single_methods() -> impl Iterator<Item = Options> {
 }
 
 pub fn options(method: MethodName, preconditioner: Option<PreconditionerName>) -> Options {
-    Options { method, preconditioner, iterations_max: 1_000_000, ..Options::default() }
+    Options { method, preconditioner, max_iterations: 1_000_000, ..Options::default() }
 }
 
 /// Returns the CPU time of a solve and the solver, or `None` if it fails or exceeds `limit`.

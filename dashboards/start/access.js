@@ -58,13 +58,13 @@ function refusal(problem, { status, statusText } = problem) {
   const detail = problem.detail ?? statusText;
   // One fault is the whole detail.
   const faults = (problem.errors ?? []).map(({ detail, pointer }) => detail ?? pointer).filter(fault => !detail.includes(fault));
-  const words = [detail, ...faults, problem.way_out].filter(Boolean);
+  const words = [detail, ...faults, problem.hint].filter(Boolean);
   if (/-credentials$/.test(problem.type)) askForKey(problem.detail);
-  if (problem.needs) {
-    access.lacks.add(problem.needs);
+  if (problem.required_permission) {
+    access.lacks.add(problem.required_permission);
     offer();
   }
-  return Object.assign(new Error(words.join('. ')), { status, needs: problem.needs });
+  return Object.assign(new Error(words.join('. ')), { status, needs: problem.required_permission });
 }
 
 function askForKey(detail) {

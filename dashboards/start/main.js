@@ -45,7 +45,7 @@ const changes = [];
 function tellFacts() {
   while (changes.length && session.now() - changes[0].at > 3000) changes.shift();
   const rate = changes.reduce((sum, change) => sum + change.updates, 0) / 3;
-  const facts = { unknowns: count(opened.analysis.order), 'changes a second': short(rate, 2), engine: opened.engine ?? opened.method };
+  const facts = { unknowns: count(opened.analysis.order), 'changes a second': short(rate, 2), strategy: opened.strategy ?? opened.method };
   $('facts').replaceChildren(...Object.entries(facts).map(([name, fact]) => make('div', {}, make('dt', {}, name), make('dd', {}, fact))));
 }
 
@@ -75,10 +75,10 @@ const hear = {
     if (own && !own.example) $('refusal').textContent = frame.warnings.map(warning => sentence(warning.detail)).join(' ');
     tell('Solving.');
   },
-  iteration_update({ timestamp, iteration, residual_norm, relative_residual, error_bound, converged, engine }) {
+  iteration_update({ timestamp, iteration, residual_norm, relative_residual, error_bound, converged, strategy }) {
     chart.add(Date.parse(timestamp), iteration, residual_norm, error_bound?.absolute);
-    if (engine) opened.engine = engine.name;
-    opened.verdict = converged ? engine ? `Solved again after ${time(engine.took_ms)}.` : 'Solved again.' : null;
+    if (strategy) opened.strategy = strategy.name;
+    opened.verdict = converged ? strategy ? `Solved again after ${time(strategy.elapsed_ms)}.` : 'Solved again.' : null;
     if (converged) tell(opened.verdict, sayBound(error_bound));
     // Only the states of a first solve have no bound.
     else if (!error_bound) tell('Solving.', `Relative residual ${short(relative_residual, 2)} after ${count(iteration)} iterations.`);
@@ -95,10 +95,10 @@ const hear = {
   method_changed({ to }) { opened.method = to; },
   error({ problem }) { tell('Not solved.', sentence(problem.detail), true); },
   end({ reason, detail }) {
-    if (['draining', 'parked'].includes(reason)) return;
+    if (['draining', 'evicted'].includes(reason)) return;
     const canBegin = Boolean(own?.again || own?.example);
     // It was out of sight for too long, or no server has it any more.
-    if (canBegin && ['listener_gone', 'lost', 'unknown'].includes(reason)) return attempt(beginAgain);
+    if (canBegin && ['subscriber_disconnected', 'lost', 'unknown'].includes(reason)) return attempt(beginAgain);
     if (reason !== 'converged') tell('This session has ended.', sentence(detail), true);
     letGo();
     $('take').hidden = true;

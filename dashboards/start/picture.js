@@ -42,12 +42,12 @@ class Picture {
     this.couplings = structure.couplings;
     this.diagonal = structure.diagonal;
     this.indices = structure.indices;
-    this.places = structure.places;
+    this.places = structure.positions;
     // A grid is seen from a corner.
     if (kind === 'grid') {
-      const lines = structure.places.at(-1)[1];
-      this.columns = structure.places.at(-1)[0] + 1;
-      this.places = structure.places.map(([across, down]) => [across - down + lines, across + down]);
+      const lines = structure.positions.at(-1)[1];
+      this.columns = structure.positions.at(-1)[0] + 1;
+      this.places = structure.positions.map(([across, down]) => [across - down + lines, across + down]);
     }
     if (kind === 'profile') {
       const shown = Math.min(unknowns, 2000);

@@ -8,7 +8,7 @@ const CARRIED_MAX = 10_000;
 
 /** Opens a live session with files, or with a request as JSON. It ends when nobody listens to it any more. */
 async function open({ matrix, vector, json }, options = {}) {
-  const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, x_partial_max: CARRIED_MAX });
+  const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, max_x_partial_entries: CARRIED_MAX });
   const form = new FormData();
   if (matrix) form.append('matrix', matrix);
   if (vector) form.append('vector', vector);
@@ -84,9 +84,9 @@ class Session {
     this.note(message);
     this.on.frame(message);
     // A server that stops comes back, as does a session that is parked, and so does this page.
-    this.hasEnded = message.type === 'end' && !['draining', 'parked'].includes(message.reason);
+    this.hasEnded = message.type === 'end' && !['draining', 'evicted'].includes(message.reason);
     if (this.hasEnded) this.close();
-    else if (message.reason === 'parked') this.lose({ isOpen: true });
+    else if (message.reason === 'evicted') this.lose({ isOpen: true });
   }
 
   /** Takes what a frame says of x and of how far it is. */

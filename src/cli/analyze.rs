@@ -20,7 +20,7 @@ const EXAMPLES: &str = "\
 Examples:
   weir analyze scenarios/systems/case9241pegase.mtx
   weir analyze A.mtx --picture A.svg
-  weir analyze A.mtx --json | jq '.prospects[] | {method, verdict}'";
+  weir analyze A.mtx --json | jq '.suitability[] | {method, verdict}'";
 
 /// Find out what a matrix is like and which methods suit it
 ///

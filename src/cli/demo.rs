@@ -200,7 +200,7 @@ impl Scene {
     /// A large system that takes a few hundred iterations, watched while it converges.
     async fn poisson(&mut self, side: usize) -> Result<(), DemoError> {
         let system = exhibits::poisson(side)?;
-        let options = serde_json::json!({ "tolerance": TOLERANCE, "x_partial_max": 0 });
+        let options = serde_json::json!({ "tolerance": TOLERANCE, "max_x_partial_entries": 0 });
         let body = json_request(&system, "cg", &options);
         self.screen.title(&format!(
             "Poisson on {side} × {side}, {} of JSON, cg, live",
@@ -268,7 +268,7 @@ fn tell(screen: &Screen, frame: &Value) {
     match text(&frame["type"]) {
         "session_opened" => {
             screen.line("found", &found(&frame["analysis"]));
-            let cg = frame["analysis"]["prospects"].as_array().into_iter().flatten();
+            let cg = frame["analysis"]["suitability"].as_array().into_iter().flatten();
             let cg = cg.into_iter().find(|prospect| prospect["method"] == "cg");
             if let Some(cg) = cg.filter(|cg| cg["verdict"] == "impossible") {
                 screen.line("", &format!("cg cannot solve it: {}", text(&cg["reason"])));

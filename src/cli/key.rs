@@ -21,8 +21,8 @@ const EXAMPLES: &str = "\
 The key goes to standard output. Its line for access.yaml goes into the file that --add names, or else to standard error.
 
 Examples:
-  weir key --name anna --may solve,change --add access.yaml
-  weir key --name meter-7 --tenant grid --may change
+  weir key --name anna --permissions solve,change --add access.yaml
+  weir key --name meter-7 --tenant grid --permissions change
   weir serve --bind 0.0.0.0:3000 --access access.yaml";
 
 /// Make a key for somebody who is to use a server
@@ -37,9 +37,9 @@ pub struct KeyArguments {
     /// Whose sessions it is for: other tenants do not see them
     #[arg(long, default_value = "default", value_parser = parse_name)]
     tenant: String,
-    /// What it is good for: read, change, solve, metrics or operate. May be given several times, or with commas
+    /// What it is good for: read, change, solve, metrics or admin. May be given several times, or with commas
     #[arg(long, value_name = "RIGHT", value_delimiter = ',', required = true, value_parser = parse_right)]
-    may: Vec<Right>,
+    permissions: Vec<Right>,
     /// Add its line to this file, which is made if it is not there
     #[arg(long, value_name = "FILE")]
     add: Option<PathBuf>,
@@ -70,13 +70,14 @@ enum NotAdded {
 
 /// Prints a key; exit code 2 where its line cannot be added to the file.
 pub fn run(arguments: &KeyArguments) -> ExitCode {
-    let KeyArguments { name, tenant, may, add } = arguments;
+    let KeyArguments { name, tenant, permissions, add } = arguments;
     let random: [u8; 32] = Entropy::system(NodeId::default()).stream("key").random();
     let key = format!("{KEY_START}{}", BASE64_URL_SAFE_NO_PAD.encode(random));
-    let may = may.iter().map(|right| right.as_str()).collect::<Vec<_>>().join(", ");
+    let permissions = permissions.iter().map(|right| right.as_str()).collect::<Vec<_>>().join(", ");
     let hash = KeyHash::of(&key);
-    let line =
-        format!("- {{name: \"{name}\", tenant: \"{tenant}\", may: [{may}], hash: \"{hash}\"}}");
+    let line = format!(
+        "- {{name: \"{name}\", tenant: \"{tenant}\", permissions: [{permissions}], hash: \"{hash}\"}}"
+    );
     match add {
         Some(file) => {
             if let Err(fault) = add_line(file, &line) {
@@ -147,7 +148,7 @@ mod tests {
     use super::*;
 
     fn line(name: &str) -> String {
-        format!("- {{name: {name}, may: [read], hash: \"{}\"}}", KeyHash::of(name))
+        format!("- {{name: {name}, permissions: [read], hash: \"{}\"}}", KeyHash::of(name))
     }
 
     #[test]

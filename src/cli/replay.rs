@@ -15,8 +15,8 @@ use crate::simulation::world;
 const EXAMPLES: &str = "\
 Examples:
   weir replay scenarios/crash.yaml --seed 1
-  weir replay scenarios/crash.yaml --of grid --kind update --kind restored
-  weir replay scenarios/crash.yaml --of fault --from '5 ms' --to '50 ms'";
+  weir replay scenarios/crash.yaml --source grid --kind update --kind restored
+  weir replay scenarios/crash.yaml --source fault --from '5 ms' --to '50 ms'";
 
 /// Show what happened in one simulated world
 #[derive(Debug, Args)]
@@ -30,7 +30,7 @@ pub struct ReplayArguments {
     seed: u64,
     /// Only lines of these: sessions, clients, nodes, `fault`, `memory`
     #[arg(long, value_name = "NAME")]
-    of: Vec<String>,
+    source: Vec<String>,
     /// Only events and frames whose kind has one of these in it
     #[arg(long, value_name = "KIND")]
     kind: Vec<String>,
@@ -109,7 +109,7 @@ impl ReplayArguments {
         let kind = words.next().unwrap_or_default();
         let is_kind = |wanted: &String| kind.contains(wanted.as_str());
         let at = line.microseconds / 1e6;
-        (self.of.is_empty() || self.of.iter().any(is_of))
+        (self.source.is_empty() || self.source.iter().any(is_of))
             && (self.kind.is_empty() || self.kind.iter().any(is_kind))
             && (self.from.0.as_secs_f64()..=self.to.0.as_secs_f64()).contains(&at)
     }

@@ -118,7 +118,7 @@ fn read(arguments: &ReportArguments) -> Result<(Summary, Told), String> {
             .map_err(|error| fault(path, number, &format!("no line of a recording: {error}")))?;
         let since = line.at().since(Moment::default());
         match &line.note {
-            Note::RecordingBegun { wall, .. } => summary.begun.clone_from(wall),
+            Note::RecordingStarted { wall, .. } => summary.begun.clone_from(wall),
             _ if number == 1 => return Err(fault(path, 1, "no recording begins like this")),
             _ if arguments.to.as_ref().is_some_and(|to| since > to.0) => break,
             Note::RecordingFull => summary.is_full = true,

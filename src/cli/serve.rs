@@ -56,7 +56,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ServeArguments {
-    /// Where to listen; port 0 takes a free one. Beyond this machine it takes --access, WEIR_KEY or --open
+    /// Where to listen; port 0 takes a free one. Beyond this machine it takes --access, WEIR_KEY or --no-auth
     #[arg(
         short,
         long,
@@ -128,14 +128,14 @@ struct LimitArguments {
     #[arg(long, value_name = "SIZE", default_value = "50MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODY")]
     max_body: u64,
     /// Memory that all bodies being read together may hold, and as much again what they become
-    #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODIES")]
-    max_bodies: u64,
+    #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_bytes, env = "WEIR_MAX_BODY_MEMORY")]
+    max_body_memory: u64,
     /// Memory for the latest frames of a session, kept for listeners that come again
-    #[arg(long, value_name = "SIZE", default_value = "128KiB", value_parser = parse_bytes, env = "WEIR_HISTORY")]
-    history: u64,
+    #[arg(long, value_name = "SIZE", default_value = "128KiB", value_parser = parse_bytes, env = "WEIR_HISTORY_SIZE")]
+    history_size: u64,
     /// A listener that takes nothing for this long is ended
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_interval, env = "WEIR_STALL_LIMIT")]
-    stall_limit: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_interval, env = "WEIR_STALL_TIMEOUT")]
+    stall_timeout: Duration,
     /// A connection that is not used is closed after this long, and a WebSocket whose client sends nothing
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_interval, env = "WEIR_KEEP_ALIVE")]
     keep_alive: Duration,
@@ -146,8 +146,8 @@ struct LimitArguments {
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_IDLE")]
     max_idle: Duration,
     /// A session rests, and may be moved to the store, when nobody has wanted anything of it for this long
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_interval, env = "WEIR_RESTS_AFTER")]
-    rests_after: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_interval, env = "WEIR_EVICTABLE_AFTER")]
+    evictable_after: Duration,
     /// The solution of an ended session can be read for this long
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_limit, env = "WEIR_RETENTION")]
     retention: Duration,
@@ -155,8 +155,8 @@ struct LimitArguments {
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_interval, env = "WEIR_HEARTBEAT")]
     heartbeat: Duration,
     /// Streams get this long to take their end frames at shutdown
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_limit, env = "WEIR_DRAIN_LIMIT")]
-    drain_limit: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_limit, env = "WEIR_DRAIN_TIMEOUT")]
+    drain_timeout: Duration,
 }
 
 impl ServeArguments {
@@ -169,25 +169,25 @@ impl ServeArguments {
         let node = NodeConfig {
             workers: workers.unwrap_or(defaults.workers),
             heavy_workers: workers.unwrap_or(defaults.heavy_workers),
-            running_sessions_max: limits.max_sessions,
+            max_running_sessions: limits.max_sessions,
             streams_max: limits.max_streams,
             session_idle_max: limits.max_idle,
-            parkable_after: limits.rests_after,
-            memory_bytes_max: limits.max_memory,
-            copies_bytes_max: self.validating.max_copies,
-            history_bytes_max: usize::try_from(limits.history).unwrap_or(usize::MAX),
-            stall_limit: limits.stall_limit,
+            parkable_after: limits.evictable_after,
+            max_memory_bytes: limits.max_memory,
+            copies_bytes_max: self.validating.max_replica_memory,
+            history_bytes_max: usize::try_from(limits.history_size).unwrap_or(usize::MAX),
+            stall_timeout: limits.stall_timeout,
             session_duration_max: limits.max_session_duration,
             ended_session_retention: limits.retention,
             heartbeat_interval: limits.heartbeat,
-            drain_limit: limits.drain_limit,
+            drain_timeout: limits.drain_timeout,
             durability: keeping.durability(),
             linger: keeping.linger,
             ..defaults
         };
         let defaults = HttpConfig::new(self.address(), cores);
         let body_bytes_max = usize::try_from(limits.max_body).unwrap_or(usize::MAX);
-        let bodies_bytes_max = usize::try_from(limits.max_bodies).unwrap_or(usize::MAX);
+        let bodies_bytes_max = usize::try_from(limits.max_body_memory).unwrap_or(usize::MAX);
         let http = HttpConfig {
             threads: http_threads.map_or(defaults.threads, usize::from),
             body_bytes_max,
@@ -406,9 +406,9 @@ async fn until_signal(running: Running, mut terminate: Signal, mut interrupt: Si
     let again = pin!(next_signal(&mut terminate, &mut interrupt));
     match select(drained, again).await {
         Either::Left((Ok(0), _)) => ExitCode::SUCCESS,
-        Either::Left((Ok(not_kept), _)) => {
+        Either::Left((Ok(not_durable), _)) => {
             complain!(
-                "weir: the store has failed: of {not_kept} sessions the latest changes are lost"
+                "weir: the store has failed: of {not_durable} sessions the latest changes are lost"
             );
             ExitCode::FAILURE
         }

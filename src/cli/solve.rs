@@ -94,7 +94,7 @@ struct OptionArguments {
     #[arg(short, long, value_name = "NUMBER", default_value = "1e-8")]
     tolerance: f64,
     /// Stop after this many iterations
-    #[arg(long, value_name = "COUNT", default_value_t = Options::default().iterations_max)]
+    #[arg(long, value_name = "COUNT", default_value_t = Options::default().max_iterations)]
     max_iterations: u64,
     /// Stop after this long, such as 500ms, 2s, 1m; looked at between steps [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
@@ -109,7 +109,7 @@ struct OptionArguments {
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().restart)]
     restart: usize,
     /// Refuse a method whose factors, basis and vectors would need more memory than this, in MiB
-    #[arg(long, value_name = "MIB", default_value_t = Options::default().memory_bytes_max >> 20)]
+    #[arg(long, value_name = "MIB", default_value_t = Options::default().max_memory_bytes >> 20)]
     memory_limit: u64,
     /// Start from this vector instead of zero
     #[arg(long, value_name = "x0.mtx")]
@@ -136,7 +136,7 @@ struct EntriesArguments {
     seed: u64,
     /// Stop after this many matrix and factor entries were read or written
     #[arg(long, value_name = "COUNT", requires = "entries")]
-    touched_max: Option<u64>,
+    max_touched_entries: Option<u64>,
 }
 
 /// Names in any case.
@@ -152,11 +152,11 @@ impl OptionArguments {
             method: self.method,
             preconditioner: self.preconditioner,
             tolerance: self.tolerance,
-            iterations_max: self.max_iterations,
+            max_iterations: self.max_iterations,
             damping: self.damping,
             sweep: self.sweep,
             restart: self.restart,
-            memory_bytes_max: self.memory_limit.saturating_mul(1 << 20),
+            max_memory_bytes: self.memory_limit.saturating_mul(1 << 20),
             ..Options::default()
         }
     }
@@ -203,7 +203,7 @@ enum BadInput {
 fn flags(faults: &[OptionFault]) -> String {
     let named = faults.iter().map(|fault| {
         let flag = match fault.member {
-            "memory_bytes_max" => "memory-limit".to_owned(),
+            "max_memory_bytes" => "memory-limit".to_owned(),
             member => member.replace('_', "-"),
         };
         format!("--{flag} must be {}, found {}", fault.expected, fault.found)
@@ -255,17 +255,17 @@ fn solve(arguments: &SolveArguments) -> Result<Report, BadInput> {
     let guess = guess.map(|path| read_vector(path, system.order())).transpose()?;
     timing.read = timing.lap();
     let analysis = Analysis::of(&system);
-    timing.analyse = timing.lap();
+    timing.analyze = timing.lap();
     let mut report = Report::of_input(&arguments.matrix, &rhs, &system, &analysis, &options);
     match Solver::open(system, analysis, guess, options, Mode::Once) {
         Ok(mut solver) => {
-            timing.set_up = timing.lap();
+            timing.setup = timing.lap();
             let mut display = ProgressDisplay::start(&mut solver, &clock);
             let limits =
                 Limits { time: arguments.options.time_budget, interrupted: on_interrupt() };
             let driven = drive(&mut solver, &limits, &clock, &mut display);
             display.finish();
-            timing.set_up += driven.set_up;
+            timing.setup += driven.set_up;
             timing.iterate = driven.iterate;
             report.note_run(&driven, &mut solver);
             report.finish(timing);

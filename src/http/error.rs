@@ -63,13 +63,17 @@ impl ResponseError for HttpProblem {
 /// What a caller has to show (RFC 6750 §3).
 fn challenge(problem: &Problem) -> Option<String> {
     match problem.kind {
-        ProblemKind::NoCredentials => Some("Bearer realm=\"weir\"".to_owned()),
+        ProblemKind::AuthenticationRequired => Some("Bearer realm=\"weir\"".to_owned()),
         ProblemKind::InvalidCredentials => {
             Some("Bearer realm=\"weir\", error=\"invalid_token\"".to_owned())
         }
-        ProblemKind::InsufficientRights => problem.more.as_ref()?.needs.map(|right| {
-            format!("Bearer realm=\"weir\", error=\"insufficient_scope\", scope=\"weir:{right}\"")
-        }),
+        ProblemKind::InsufficientPermissions => {
+            problem.more.as_ref()?.required_permission.map(|right| {
+                format!(
+                    "Bearer realm=\"weir\", error=\"insufficient_scope\", scope=\"weir:{right}\""
+                )
+            })
+        }
         _ => None,
     }
 }
@@ -87,11 +91,11 @@ impl From<NodeError> for HttpProblem {
                     .with_retry_after(RETRY_AFTER_LIMIT)
             }
             NodeError::Refused(OpenRefused::Overloaded(overload)) if overload.is_lasting() => {
-                Problem::new(ProblemKind::ServerMemory, detail)
+                Problem::new(ProblemKind::InsufficientMemory, detail)
                     .with_way_out("start the server with a larger `--max-memory`")
             }
             NodeError::Refused(OpenRefused::Overloaded(Overload::Memory { .. })) => {
-                Problem::new(ProblemKind::ServerMemory, detail).with_retry_after(RETRY_AFTER_LIMIT)
+                Problem::new(ProblemKind::InsufficientMemory, detail).with_retry_after(RETRY_AFTER_LIMIT)
             }
             NodeError::Refused(OpenRefused::Draining) | NodeError::Stopped => {
                 Problem::new(ProblemKind::Draining, detail).with_retry_after(RETRY_AFTER_LIMIT)
@@ -165,7 +169,7 @@ impl From<CostsUnavailable> for Problem {
                 .with_retry_after(std::time::Duration::from_secs(1))
                 .with_way_out("retry on another server, or when Redis is reachable again"),
             CostsUnavailable::TooManyPending { .. } => {
-                Self::new(ProblemKind::TooManyChanges, detail)
+                Self::new(ProblemKind::TooManyUpdates, detail)
                     .with_retry_after(std::time::Duration::from_secs(1))
             }
             CostsUnavailable::Stopped | CostsUnavailable::Draining => {

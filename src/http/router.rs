@@ -106,7 +106,7 @@ const GET_DESCRIPTION: Endpoint = Endpoint {
     handler: |route| route.to(description),
     operation: |operation| {
         operation
-            .named("getDescription", Tag::Server, "This description")
+            .named("getOpenApi", Tag::Server, "This description")
             .description("OpenAPI 3.1, for programs.")
             .response(200, "The description")
             .content(200, "application/json", json!({ "type": "object" }))

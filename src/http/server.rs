@@ -303,11 +303,11 @@ impl Running {
     /// # Errors
     /// When the server had failed before.
     pub async fn drain(self) -> io::Result<usize> {
-        let not_kept = self.node.drain().await;
+        let not_durable = self.node.drain().await;
         // Nobody may be left to be told.
         let _ = self.draining.send(true);
         self.handle.stop(true).await;
         self.serving.await.unwrap_or_else(|error| Err(io::Error::other(error)))?;
-        Ok(not_kept)
+        Ok(not_durable)
     }
 }

@@ -115,7 +115,7 @@ impl Node {
     ) -> Result<Vec<SourcedDelta>, NodeError> {
         let tenant = self.find(Right::Change, session).await?.tenant.clone();
         let (roster, unknown) = self.roster_for(&tenant, &changes).await;
-        let must_sign = self.has_listed_agents();
+        let signature_required = self.has_listed_agents();
         let has_signatures = reports(&changes).any(|report| report.signature.is_some());
         let now = self.parts.environment.clock.wall();
         let identify = move || {
@@ -126,7 +126,7 @@ impl Node {
                 report.author = match (roster.0.get(&report.agent), report.signature) {
                     (None, _) => unknown,
                     _ if ahead > AHEAD_MAX => Author::Ahead(ahead),
-                    (Some(&key), None) if !must_sign => Author::Agent(key),
+                    (Some(&key), None) if !signature_required => Author::Agent(key),
                     (Some(&key), _) if has_signed(key, session, report) => Author::Agent(key),
                     (Some(_), _) => Author::Impostor,
                 };

@@ -63,7 +63,7 @@ impl Actor for FailoverSupervisor {
 
 /// How many sessions it has room for. A quarter of it is left to those who ask.
 fn places_of(status: &NodeStatus) -> usize {
-    let free = status.running_sessions_max * 3 / 4;
+    let free = status.max_running_sessions * 3 / 4;
     match status.memory_usage_mb < 0.75 * status.memory_limit_mb {
         true => free.saturating_sub(status.running_sessions).min(AT_ONCE),
         false => 0,

@@ -342,7 +342,7 @@ impl Node {
         let node = self.clone();
         let adopt = move |session| {
             let node = node.clone();
-            let found = async move { drop(node.find(Right::Operate, session).await) };
+            let found = async move { drop(node.find(Right::Admin, session).await) };
             Box::pin(found) as LocalBoxFuture<'static, ()>
         };
         let supervisor = FailoverSupervisor {
@@ -619,7 +619,7 @@ impl Node {
         let sessions = async { self.parts.directory.send(Drain).await };
         // A node that has stopped has nothing left to drain.
         let _ = join(OptionFuture::from(relay.map(Relay::drain)), sessions).await;
-        let not_kept = match &self.parts.store {
+        let not_durable = match &self.parts.store {
             Some(store) => store.address.send(CloseStore).await.unwrap_or(0),
             None => 0,
         };
@@ -628,7 +628,7 @@ impl Node {
         while !self.parts.environment.recorder.is_read() {
             self.parts.environment.clock.sleep(BETWEEN_LOOKS).await;
         }
-        not_kept
+        not_durable
     }
 
     /// The nodes that keep their sessions in the same store, as this one has seen them last; none where it is alone.
@@ -753,7 +753,7 @@ fn session_factory(
     let opened = std::cell::Cell::new(0usize);
     move |mut seed| {
         let order = seed.solver.order();
-        seed.stream.x_partial_max = seed.stream.x_partial_max.for_order(order);
+        seed.stream.max_x_partial_entries = seed.stream.max_x_partial_entries.for_order(order);
         let (tenant, epochs) = (seed.tenant.clone(), seed.epochs());
         let SessionThread { place, inline, detector } = &threads[opened.get() % threads.len()];
         opened.set(opened.get().wrapping_add(1));

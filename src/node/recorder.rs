@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use crate::protocol::status::NodeTotals;
 use crate::runtime::clock::Clock;
-use crate::runtime::event::{Event, ListenerLeft};
+use crate::runtime::event::{Event, SubscriberLeft};
 use crate::runtime::recorder::{EventSink, Record};
 use crate::runtime::recording::Recording;
 
@@ -46,10 +46,10 @@ impl Totals {
             costs_accepted_total: count(&self.costs_accepted),
             worker_failures_total: count(&self.worker_failures),
             corrections_total: count(&self.corrections),
-            copies_fetched_total: count(&self.copies_fetched),
+            replicas_fetched_total: count(&self.copies_fetched),
             store_failures_total: count(&self.store_failures),
             frames_conflated_total: count(&self.frames_conflated),
-            listeners_stalled_total: count(&self.listeners_stalled),
+            subscribers_stalled_total: count(&self.listeners_stalled),
             records_dropped_total: count(&self.records_dropped),
         }
     }
@@ -64,38 +64,38 @@ impl Totals {
                 add(&self.updates, *updates);
             }
             Event::CostsAccepted { updates, .. } => add(&self.costs_accepted, *updates),
-            Event::QuantumFailed { .. } | Event::SetUpFailed { .. } => {
+            Event::QuantumFailed { .. } | Event::SetupFailed { .. } => {
                 add(&self.worker_failures, 1);
             }
             Event::Corrected { .. } => add(&self.corrections, 1),
-            Event::CopyFetched { .. } => add(&self.copies_fetched, 1),
-            Event::NoLongerKept { .. } => add(&self.store_failures, 1),
+            Event::ReplicaFetched { .. } => add(&self.copies_fetched, 1),
+            Event::DurabilityLost { .. } => add(&self.store_failures, 1),
             Event::FramesConflated { count, .. } => add(&self.frames_conflated, *count),
-            Event::ListenerLeft { cause: ListenerLeft::Stalled, .. } => {
+            Event::SubscriberLeft { cause: SubscriberLeft::Stalled, .. } => {
                 add(&self.listeners_stalled, 1);
             }
             Event::SessionOpened { .. }
             | Event::SessionEnded { .. }
             | Event::QuantumStarted { .. }
-            | Event::SetUpStarted { .. }
-            | Event::SetUpDone { .. }
-            | Event::SessionRefused { .. }
-            | Event::ListenerJoined { .. }
-            | Event::ListenerLeft { .. }
+            | Event::SetupStarted { .. }
+            | Event::SetupDone { .. }
+            | Event::SessionRejected { .. }
+            | Event::SubscriberJoined { .. }
+            | Event::SubscriberLeft { .. }
             | Event::Prepared { .. }
             | Event::MethodSwitched { .. }
-            | Event::DriftFound { .. }
+            | Event::DriftDetected { .. }
             | Event::HeartbeatSent { .. }
             | Event::SessionRestored { .. }
             | Event::RestoreFailed { .. }
-            | Event::SessionParked { .. }
+            | Event::SessionEvicted { .. }
             | Event::SessionRemoved { .. }
             | Event::Relayed { .. }
-            | Event::LinkRefused { .. }
-            | Event::CopyDiffers { .. }
+            | Event::LinkRejected { .. }
+            | Event::ReplicaMismatch { .. }
             | Event::Contradicted { .. }
             | Event::QuorumMissed { .. }
-            | Event::ValidatorUnproven { .. }
+            | Event::ValidatorUnverified { .. }
             | Event::ValidatorsMissing { .. }
             | Event::LedgerFailed { .. }
             | Event::PeerFound { .. }
@@ -203,15 +203,15 @@ impl Reader {
         self.totals.add(event);
         match event {
             Event::QuantumFailed { .. }
-            | Event::SetUpFailed { .. }
+            | Event::SetupFailed { .. }
             | Event::RestoreFailed { .. }
-            | Event::NoLongerKept { .. } => tracing::error!(%node, "{event}"),
+            | Event::DurabilityLost { .. } => tracing::error!(%node, "{event}"),
             Event::PeerLost { .. }
-            | Event::LinkRefused { .. }
-            | Event::CopyDiffers { .. }
+            | Event::LinkRejected { .. }
+            | Event::ReplicaMismatch { .. }
             | Event::Contradicted { .. }
             | Event::QuorumMissed { .. }
-            | Event::ValidatorUnproven { .. }
+            | Event::ValidatorUnverified { .. }
             | Event::ValidatorsMissing { .. }
             | Event::LedgerFailed { .. } => tracing::warn!(%node, "{event}"),
             Event::SessionOpened { .. }
@@ -221,7 +221,9 @@ impl Reader {
             | Event::DrainStarted { .. } => {
                 tracing::info!(%node, "{event}");
             }
-            Event::DriftFound { .. } | Event::Corrected { .. } => tracing::info!(%node, "{event}"),
+            Event::DriftDetected { .. } | Event::Corrected { .. } => {
+                tracing::info!(%node, "{event}")
+            }
             Event::QuantumDone { .. }
             | Event::QuantumStarted { .. }
             | Event::Relayed { .. }
@@ -229,16 +231,16 @@ impl Reader {
                 tracing::trace!(%node, "{event}");
             }
             Event::FramesConflated { .. }
-            | Event::CopyFetched { .. }
-            | Event::SetUpStarted { .. }
-            | Event::SetUpDone { .. }
-            | Event::SessionRefused { .. }
-            | Event::ListenerJoined { .. }
-            | Event::ListenerLeft { .. }
+            | Event::ReplicaFetched { .. }
+            | Event::SetupStarted { .. }
+            | Event::SetupDone { .. }
+            | Event::SessionRejected { .. }
+            | Event::SubscriberJoined { .. }
+            | Event::SubscriberLeft { .. }
             | Event::Prepared { .. }
             | Event::MethodSwitched { .. }
             | Event::HeartbeatSent { .. }
-            | Event::SessionParked { .. }
+            | Event::SessionEvicted { .. }
             | Event::SessionRemoved { .. } => tracing::debug!(%node, "{event}"),
         }
     }

@@ -91,7 +91,7 @@ impl Stage {
 pub struct Listing {
     pub sessions: Vec<SessionStatus>,
     /// The sessions of these are missing.
-    pub silent_nodes: Vec<NodeAddress>,
+    pub unreachable_nodes: Vec<NodeAddress>,
 }
 
 /// Why a request has no answer.
@@ -170,7 +170,7 @@ impl Relay {
 
     /// Ends the streams of this node's clients. Resolves when they have their ends, or at the drain limit.
     pub async fn drain(&self) {
-        self.clock().within(self.config.drain_limit, self.draining.pass()).await;
+        self.clock().within(self.config.drain_timeout, self.draining.pass()).await;
     }
 
     /// Resolves when other nodes have all their answers, so that no outcome is unknown; or after a lease.
@@ -213,7 +213,7 @@ impl Relay {
 
 impl Node {
     /// Connections with other nodes that this one has ended; none where it has no links.
-    pub fn refused_links(&self) -> Option<RefusedLinks> {
+    pub fn rejected_links(&self) -> Option<RefusedLinks> {
         self.parts.relay.as_ref().map(|relay| relay.endpoint.refused())
     }
 
@@ -222,7 +222,8 @@ impl Node {
     /// # Errors
     /// [`NodeError::Forbidden`].
     pub async fn list(&self, limit: usize) -> Result<Listing, NodeError> {
-        let mut listing = Listing { sessions: self.list_here(limit).await?, silent_nodes: vec![] };
+        let mut listing =
+            Listing { sessions: self.list_here(limit).await?, unreachable_nodes: vec![] };
         let Some(relay) = &self.parts.relay else { return Ok(listing) };
         relay.refresh_peers().await;
         let others = relay.others();
@@ -232,7 +233,7 @@ impl Node {
         for (peer, answer) in others.iter().zip(join_all(asked).await) {
             match answer {
                 Some(Answer::Sessions(theirs)) => listing.sessions.extend(theirs),
-                _ => listing.silent_nodes.push(peer.address),
+                _ => listing.unreachable_nodes.push(peer.address),
             }
         }
         listing.sessions.truncate(limit);

@@ -45,7 +45,7 @@ pub struct SessionDirectory {
     environment: Environment,
     capacity: Capacity,
     retention: Duration,
-    drain_limit: Duration,
+    drain_timeout: Duration,
     start_session: StartSession,
     /// To the store, where there is one.
     forget_kept: Option<Recipient<ForgetKept>>,
@@ -120,12 +120,12 @@ impl SessionDirectory {
     ) -> Self {
         Self {
             capacity: Capacity {
-                running_sessions_max: config.running_sessions_max,
+                max_running_sessions: config.max_running_sessions,
                 ended_sessions_max: config.ended_sessions_max,
-                memory_bytes_max: config.memory_bytes_max,
+                max_memory_bytes: config.max_memory_bytes,
             },
             retention: config.ended_session_retention,
-            drain_limit: config.drain_limit,
+            drain_timeout: config.drain_timeout,
             start_session,
             forget_kept,
             let_go,
@@ -179,7 +179,7 @@ impl SessionDirectory {
     /// last; the others are judged again when its memory is free.
     fn settle_growth(&mut self) {
         while let Some(&session) = self.waiting.last() {
-            if self.memory_bytes <= self.capacity.memory_bytes_max
+            if self.memory_bytes <= self.capacity.max_memory_bytes
                 || self.environment.makes(Mistake::IgnoresMemoryLimit)
             {
                 // As nearly always; the load is a look at all sessions.
@@ -210,7 +210,7 @@ impl SessionDirectory {
             .map(|(&session, entry)| (entry.ended, entry.opening, session))
             .min();
         if let Some((.., session)) = oldest {
-            self.remove(session, SessionRemoved::Evicted);
+            self.remove(session, SessionRemoved::Purged);
         }
     }
 
@@ -394,14 +394,14 @@ impl Handler<GetNodeStatus> for SessionDirectory {
             draining: self.is_draining,
             uptime_ms: uptime.as_millis() as u64,
             running_sessions: self.running,
-            running_sessions_max: self.capacity.running_sessions_max,
+            max_running_sessions: self.capacity.max_running_sessions,
             ended_sessions: self.sessions.len() - self.running,
             idle_sessions: self.load().idle_sessions,
-            parked_sessions: self.parked.len(),
+            evicted_sessions: self.parked.len(),
             memory_usage_mb: self.memory_bytes as f64 / 1e6,
-            memory_limit_mb: self.capacity.memory_bytes_max as f64 / 1e6,
+            memory_limit_mb: self.capacity.max_memory_bytes as f64 / 1e6,
             opened_sessions_total: self.openings,
-            refused_sessions_total: self.refusals,
+            rejected_sessions_total: self.refusals,
             store: None,
             totals: None,
         })
@@ -415,8 +415,8 @@ impl Handler<GetRoom> for SessionDirectory {
         let Load { idle_sessions, leaving_sessions, .. } = self.load();
         let staying = self.running.saturating_sub(idle_sessions + leaving_sessions);
         MessageResult(Room {
-            sessions: self.capacity.running_sessions_max.saturating_sub(staying) as u64,
-            bytes: self.capacity.memory_bytes_max.saturating_sub(self.lasting_bytes()),
+            sessions: self.capacity.max_running_sessions.saturating_sub(staying) as u64,
+            bytes: self.capacity.max_memory_bytes.saturating_sub(self.lasting_bytes()),
         })
     }
 }
@@ -433,7 +433,7 @@ impl Handler<Drain> for SessionDirectory {
             .values()
             .map(|entry| entry.handle.stop.send(StopSession(EndReason::Draining)))
             .collect();
-        let limit = self.environment.clock.sleep(self.drain_limit);
+        let limit = self.environment.clock.sleep(self.drain_timeout);
         Box::pin(async move {
             // Whoever has not taken its end frame by the limit is cut off with the process.
             futures_util::future::select(Box::pin(join_all(stops)), Box::pin(limit)).await;

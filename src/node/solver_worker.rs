@@ -91,12 +91,12 @@ impl SolverWorker {
         let worker = self.worker;
         self.environment.recorder.record(match &finished {
             Some(FinishedSetUp { made: Err(WorkerFailure { message }), .. }) => {
-                Event::SetUpFailed { session, worker, engine, message: message.clone() }
+                Event::SetupFailed { session, worker, engine, message: message.clone() }
             }
             Some(FinishedSetUp { made: Ok(_), took }) => {
-                Event::SetUpDone { session, worker, engine, took: *took }
+                Event::SetupDone { session, worker, engine, took: *took }
             }
-            None => Event::SetUpDone { session, worker, engine, took: Duration::ZERO },
+            None => Event::SetupDone { session, worker, engine, took: Duration::ZERO },
         });
         // One reply per request. A session that is gone by now no longer wants it.
         reply_to.do_send(SetUpDone { finished });
@@ -184,7 +184,7 @@ impl Handler<RunSetUp> for SolverWorker {
     fn handle(&mut self, set_up: RunSetUp, ctx: &mut Self::Context) {
         let RunSetUp { session, job, asked_at, unwanted, reply_to } = set_up;
         let (engine, waited) = (job.engine(), self.environment.clock.now().since(asked_at));
-        let started = Event::SetUpStarted { session, worker: self.worker, engine, waited };
+        let started = Event::SetupStarted { session, worker: self.worker, engine, waited };
         self.environment.recorder.record(started);
 
         let mut stopwatch = self.environment.stopwatch();

@@ -50,12 +50,11 @@ pub enum Right {
     /// Read the figures of the node.
     Metrics,
     /// All of it, for the sessions of all tenants, and without limits.
-    Operate,
+    Admin,
 }
 
 impl Right {
-    pub const ALL: [Self; 5] =
-        [Self::Read, Self::Change, Self::Solve, Self::Metrics, Self::Operate];
+    pub const ALL: [Self; 5] = [Self::Read, Self::Change, Self::Solve, Self::Metrics, Self::Admin];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -63,7 +62,7 @@ impl Right {
             Self::Change => "change",
             Self::Solve => "solve",
             Self::Metrics => "metrics",
-            Self::Operate => "operate",
+            Self::Admin => "admin",
         }
     }
 
@@ -97,7 +96,7 @@ impl Rights {
             Right::Read => Right::Solve.bit(),
             _ => 0,
         };
-        self.0 & (right.bit() | Right::Operate.bit() | more) != 0
+        self.0 & (right.bit() | Right::Admin.bit() | more) != 0
     }
 
     pub fn is_empty(self) -> bool {
@@ -129,7 +128,7 @@ impl Caller {
             Arc::new(Caller {
                 name: "anybody".into(),
                 tenant: Tenant::default(),
-                rights: Rights::from_iter([Right::Operate]),
+                rights: Rights::from_iter([Right::Admin]),
                 only: None,
             })
         });
@@ -150,7 +149,7 @@ impl Caller {
 
     /// Whether the sessions of all tenants are there for this caller.
     pub fn sees_all(&self) -> bool {
-        self.only.is_none() && self.may(Right::Operate)
+        self.only.is_none() && self.may(Right::Admin)
     }
 }
 
@@ -169,7 +168,7 @@ mod tests {
             let holder = caller("grid", &[right], None);
             for asked in Right::ALL {
                 let reads = (right, asked) == (Right::Solve, Right::Read);
-                let expected = asked == right || right == Right::Operate || reads;
+                let expected = asked == right || right == Right::Admin || reads;
                 assert_eq!(holder.may(asked), expected, "{right} for {asked}");
             }
             assert_eq!(Right::named(right.as_str()), Some(right));
@@ -183,7 +182,7 @@ mod tests {
         let (grid, heat) = (Tenant::new("grid"), Tenant::new("heat"));
         let member = caller("grid", &[Right::Read], None);
         assert!(member.sees(session, &grid) && !member.sees(session, &heat));
-        let operator = caller("grid", &[Right::Operate], None);
+        let operator = caller("grid", &[Right::Admin], None);
         assert!(operator.sees(session, &grid) && operator.sees(session, &heat));
         let link = caller("grid", &[Right::Read], Some(session));
         assert!(link.sees(session, &grid) && !link.sees(other, &grid) && !link.sees_all());

@@ -27,9 +27,9 @@ pub struct Load {
 /// What a node may hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
-    pub running_sessions_max: usize,
+    pub max_running_sessions: usize,
     pub ended_sessions_max: usize,
-    pub memory_bytes_max: u64,
+    pub max_memory_bytes: u64,
 }
 
 /// The answer to a newcomer.
@@ -87,29 +87,29 @@ impl Room {
 /// Judges a newcomer that will hold `needed_bytes`.
 pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     let Load { leaving_sessions, idle_sessions, evictable_bytes, .. } = load;
-    let free_bytes = capacity.memory_bytes_max.saturating_sub(load.memory_bytes);
-    let too_many_running = load.running_sessions >= capacity.running_sessions_max;
+    let free_bytes = capacity.max_memory_bytes.saturating_sub(load.memory_bytes);
+    let too_many_running = load.running_sessions >= capacity.max_running_sessions;
     let too_many_ended = load.ended_sessions > capacity.ended_sessions_max;
     if needed_bytes <= free_bytes && !too_many_running && !too_many_ended {
         return Admission::Admit;
     }
     // Nothing is given up for a newcomer that would be refused all the same.
     let staying = load.running_sessions - leaving_sessions;
-    if staying - idle_sessions >= capacity.running_sessions_max {
-        return Admission::Refuse(Overload::Sessions { limit: capacity.running_sessions_max });
+    if staying - idle_sessions >= capacity.max_running_sessions {
+        return Admission::Refuse(Overload::Sessions { limit: capacity.max_running_sessions });
     }
     let without_idle = free_bytes.saturating_add(evictable_bytes + load.leaving_bytes);
     if needed_bytes > without_idle.saturating_add(load.idle_bytes) {
         return Admission::Refuse(Overload::Memory {
             needed_bytes,
             free_bytes,
-            limit_bytes: capacity.memory_bytes_max,
+            limit_bytes: capacity.max_memory_bytes,
         });
     }
     let is_short = needed_bytes > free_bytes || too_many_ended;
     if is_short && load.ended_sessions > 0 {
         Admission::EvictOldestEnded
-    } else if needed_bytes > without_idle || staying >= capacity.running_sessions_max {
+    } else if needed_bytes > without_idle || staying >= capacity.max_running_sessions {
         Admission::ParkLargestIdle
     } else {
         Admission::AwaitParking
@@ -134,13 +134,13 @@ pub enum Growth {
 /// Judges the load after a session grew.
 pub fn after_growth(load: Load, capacity: Capacity) -> Growth {
     let lasting_bytes = load.memory_bytes - load.returning_bytes - load.leaving_bytes;
-    if load.memory_bytes <= capacity.memory_bytes_max {
+    if load.memory_bytes <= capacity.max_memory_bytes {
         Growth::Fits
-    } else if lasting_bytes <= capacity.memory_bytes_max {
+    } else if lasting_bytes <= capacity.max_memory_bytes {
         Growth::AwaitReturn
-    } else if lasting_bytes - load.evictable_bytes <= capacity.memory_bytes_max {
+    } else if lasting_bytes - load.evictable_bytes <= capacity.max_memory_bytes {
         Growth::EvictOldestEnded
-    } else if lasting_bytes - load.evictable_bytes - load.idle_bytes <= capacity.memory_bytes_max {
+    } else if lasting_bytes - load.evictable_bytes - load.idle_bytes <= capacity.max_memory_bytes {
         Growth::ParkLargestIdle
     } else {
         Growth::EndSession
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     const CAPACITY: Capacity =
-        Capacity { running_sessions_max: 2, ended_sessions_max: 1, memory_bytes_max: 100 };
+        Capacity { max_running_sessions: 2, ended_sessions_max: 1, max_memory_bytes: 100 };
 
     fn check(load: Load, expected: Admission) {
         assert_eq!(admit(load, CAPACITY, 30), expected, "{load:?}");

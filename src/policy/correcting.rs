@@ -28,7 +28,7 @@ pub enum DriftKind {
     /// Rows that were looked at have another residual than the one kept.
     Untracked,
     /// Rows that were looked at do not hold what was accepted.
-    Altered,
+    Corrupted,
 }
 
 impl DriftKind {
@@ -38,7 +38,7 @@ impl DriftKind {
             Self::Trend => "residual_trend",
             Self::Gap => "residual_gap",
             Self::Untracked => "untracked_rows",
-            Self::Altered => "altered_rows",
+            Self::Corrupted => "corrupted_rows",
         }
     }
 }
@@ -57,7 +57,7 @@ impl Cause {
         Self::Drift(DriftKind::Trend),
         Self::Drift(DriftKind::Gap),
         Self::Drift(DriftKind::Untracked),
-        Self::Drift(DriftKind::Altered),
+        Self::Drift(DriftKind::Corrupted),
         Self::Stagnation,
         Self::Divergence,
     ];
@@ -99,14 +99,14 @@ impl Drift {
     pub fn is_news(&self) -> bool {
         match self.kind {
             DriftKind::Trend | DriftKind::Gap => self.severity > DRIFT_MIN,
-            DriftKind::Untracked | DriftKind::Altered => self.severity > 0.0,
+            DriftKind::Untracked | DriftKind::Corrupted => self.severity > 0.0,
         }
     }
 
     /// What its size asks for, before anything is known of the session.
     pub fn recommended(&self) -> Correction {
         match self.kind {
-            DriftKind::Altered => Correction::Repair,
+            DriftKind::Corrupted => Correction::Repair,
             DriftKind::Trend | DriftKind::Gap | DriftKind::Untracked => match () {
                 () if self.severity < MINOR && self.kind == DriftKind::Trend => Correction::Damp,
                 () if self.severity < MINOR => Correction::Measure,
@@ -165,13 +165,13 @@ fn stronger(tried: Correction) -> Correction {
     match tried {
         Correction::Measure | Correction::Damp => Correction::Precondition,
         Correction::Precondition => Correction::Restart,
-        Correction::Restart | Correction::OtherMethod | Correction::Repair => {
-            Correction::OtherMethod
+        Correction::Restart | Correction::SwitchMethod | Correction::Repair => {
+            Correction::SwitchMethod
         }
     }
 }
 
-/// The mildest from `asked` on that changes anything.
+/// The mildest from `is_self` on that changes anything.
 fn available(asked: Correction, remedies: Remedies) -> Correction {
     match asked {
         Correction::Measure => Correction::Measure,
@@ -179,11 +179,11 @@ fn available(asked: Correction, remedies: Remedies) -> Correction {
         Correction::Damp | Correction::Precondition if remedies.preconditions => {
             Correction::Precondition
         }
-        Correction::OtherMethod if remedies.changes_method => Correction::OtherMethod,
+        Correction::SwitchMethod if remedies.changes_method => Correction::SwitchMethod,
         Correction::Damp
         | Correction::Precondition
         | Correction::Restart
-        | Correction::OtherMethod
+        | Correction::SwitchMethod
         | Correction::Repair => Correction::Restart,
     }
 }
@@ -211,14 +211,14 @@ mod tests {
             check(kind, 0.5, Correction::Restart);
             check(kind, f64::INFINITY, Correction::Restart);
         }
-        check(DriftKind::Altered, 0.001, Correction::Repair);
+        check(DriftKind::Corrupted, 0.001, Correction::Repair);
     }
 
     #[test]
     fn a_tenth_is_no_drift_and_a_row_that_was_altered_always_is() {
         assert!(!trend(0.1).is_news() && trend(0.11).is_news());
         assert!(!Drift { kind: DriftKind::Gap, severity: 0.1 }.is_news());
-        assert!(Drift { kind: DriftKind::Altered, severity: 1e-6 }.is_news());
+        assert!(Drift { kind: DriftKind::Corrupted, severity: 1e-6 }.is_news());
     }
 
     #[test]
@@ -230,7 +230,7 @@ mod tests {
         corrector.settled();
         assert_eq!(decide(&mut corrector), Some(Correction::Damp));
         let mut at_the_end = Corrector { tried: Some(Correction::Restart), ..Corrector::default() };
-        assert_eq!(decide(&mut at_the_end), Some(Correction::OtherMethod));
+        assert_eq!(decide(&mut at_the_end), Some(Correction::SwitchMethod));
     }
 
     #[test]

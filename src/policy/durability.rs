@@ -28,11 +28,11 @@ impl Durability {
 /// Whether a change that was accepted would outlast the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Persistence {
-    Kept,
+    Durable,
     /// It will within this time, unless the store fails meanwhile.
-    KeptWithin(Duration),
+    DurableWithin(Duration),
     /// The store has failed. The change counts as long as the process lives.
-    NotKept,
+    NotDurable,
 }
 
 /// Since when a store has been at something, for those who promise what it will do. Times count from the node's start.

@@ -50,7 +50,7 @@ pub struct Verdict {
     /// For each probe the largest `|bᵢ − aᵢ·x|`.
     pub components: Vec<f64>,
     /// `Σ (bᵢ − aᵢ·x)²` over the rows looked at, under the root: at most `‖b − A x‖₂`.
-    pub residual_norm_seen: f64,
+    pub residual_norm_sampled: f64,
     /// What `‖b − A x‖₂` is by the rows looked at: exact when those are all.
     pub residual_norm_estimated: f64,
     /// What rounding of the look itself may have added to that.
@@ -68,7 +68,7 @@ pub struct Faults {
     /// The residual that is kept is not theirs: `x` was altered, or the keeping is at fault.
     pub untracked: usize,
     /// They do not hold what was opened with and accepted: an entry was altered, or a change lost.
-    pub altered: usize,
+    pub corrupted: usize,
     /// The first of the rows with a fault.
     pub first_row: Option<usize>,
 }
@@ -131,7 +131,7 @@ impl Verdict {
             score: if count == 0 { 1.0 } else { sound as f64 / count as f64 },
             rows: count,
             components: vec![max],
-            residual_norm_seen: seen,
+            residual_norm_sampled: seen,
             residual_norm_estimated: seen * share.sqrt(),
             rounding_estimated: (rounding * share).sqrt(),
             faults,
@@ -166,7 +166,7 @@ impl Faults {
         let is_over = claim.is_settled && !is_within;
         self.over_tolerance += usize::from(is_over);
         self.untracked += usize::from(!probed.is_tracked);
-        self.altered += usize::from(!probed.is_intact);
+        self.corrupted += usize::from(!probed.is_intact);
         let is_faulty = is_over || !probed.is_tracked || !probed.is_intact;
         if is_faulty && self.first_row.is_none() {
             self.first_row = Some(probed.row);
@@ -286,7 +286,7 @@ mod tests {
         assert!(verdict.verified, "{verdict:?}");
         assert_eq!((verdict.score, verdict.rows), (1.0, 2));
         assert_eq!(verdict.components, [1e-6, 1e-6, 0.0]);
-        assert!((verdict.residual_norm_seen - 1e-6).abs() < 1e-20, "a row counts once");
+        assert!((verdict.residual_norm_sampled - 1e-6).abs() < 1e-20, "a row counts once");
         let even: Vec<Probed> = (0..1_000).map(|i| row(i, 1e-6 / 1_000f64.sqrt())).collect();
         assert!(judged(&CLAIM, &[even]).verified);
     }
@@ -302,14 +302,17 @@ mod tests {
         );
         let lost = with(Probed { is_tracked: false, ..row(8, 0.0) });
         assert_eq!(lost.faults, Faults { untracked: 1, first_row: Some(8), ..Faults::default() });
-        let altered = with(Probed { is_intact: false, ..row(9, 0.0) });
-        assert_eq!(altered.faults, Faults { altered: 1, first_row: Some(9), ..Faults::default() });
+        let corrupted = with(Probed { is_intact: false, ..row(9, 0.0) });
+        assert_eq!(
+            corrupted.faults,
+            Faults { corrupted: 1, first_row: Some(9), ..Faults::default() }
+        );
         // Its own row is small: what is little for the whole is much for it.
         let small = with(Probed { norm: 1e-3, rhs: 0.0, ..row(6, 9e-7) });
         assert_eq!((small.verified, small.faults.over_tolerance), (false, 1));
         let odd = with(row(2, f64::NAN));
         assert!(odd.faults.over_tolerance == 1 && odd.components[0].is_nan());
-        for verdict in [over, lost, altered, odd] {
+        for verdict in [over, lost, corrupted, odd] {
             assert!(!verdict.verified && verdict.is_suspicious(&CLAIM));
         }
         // Together too much, each of them not.
@@ -324,7 +327,7 @@ mod tests {
         let verdict = judged(&claim, &[vec![row(1, 5.0)]]);
         assert!(!verdict.verified && !verdict.is_suspicious(&claim));
         assert_eq!((verdict.score, verdict.faults), (0.0, Faults::default()));
-        let altered = vec![Probed { is_intact: false, ..row(9, 0.0) }];
-        assert!(judged(&claim, &[altered]).is_suspicious(&claim));
+        let corrupted = vec![Probed { is_intact: false, ..row(9, 0.0) }];
+        assert!(judged(&claim, &[corrupted]).is_suspicious(&claim));
     }
 }

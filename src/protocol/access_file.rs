@@ -118,7 +118,7 @@ where
 struct KeyText {
     name: String,
     tenant: Option<String>,
-    may: Vec<String>,
+    permissions: Vec<String>,
     hash: String,
     #[serde(default)]
     limits: LimitText,
@@ -131,7 +131,7 @@ struct IssuerText {
     audience: String,
     tenant: Option<String>,
     tenant_claim: Option<String>,
-    may: Vec<String>,
+    permissions: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -143,7 +143,7 @@ struct IntrospectionText {
     client_secret: String,
     tenant: Option<String>,
     tenant_claim: Option<String>,
-    may: Vec<String>,
+    permissions: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -214,9 +214,9 @@ impl AccessSettings {
         }
         for (at, issuer) in issuers.into_iter().enumerate() {
             let place = format!("issuers[{at}]");
-            let IssuerText { issuer: url, audience, tenant, tenant_claim, may } = issuer;
+            let IssuerText { issuer: url, audience, tenant, tenant_claim, permissions } = issuer;
             check_url(&format!("{place}.issuer"), &url)?;
-            let grant = Grant::read(&place, tenant, tenant_claim, &may)?;
+            let grant = Grant::read(&place, tenant, tenant_claim, &permissions)?;
             settings.issuers.push(Issuer { url, audience, grant });
         }
         if let Some(introspection) = introspection {
@@ -227,10 +227,10 @@ impl AccessSettings {
                 client_secret,
                 tenant,
                 tenant_claim,
-                may,
+                permissions,
             } = introspection;
             check_url("introspection.url", &url)?;
-            let grant = Grant::read("introspection", tenant, tenant_claim, &may)?;
+            let grant = Grant::read("introspection", tenant, tenant_claim, &permissions)?;
             settings.introspection =
                 Some(Introspection { url, audience, client_id, client_secret, grant });
         }
@@ -244,7 +244,7 @@ impl AccessSettings {
 
     /// One more key, which may do everything.
     pub fn add_operator(&mut self, key: &str) {
-        let rights = Rights::from_iter([Right::Operate]);
+        let rights = Rights::from_iter([Right::Admin]);
         let caller =
             Caller { name: "WEIR_KEY".into(), tenant: Tenant::default(), rights, only: None };
         let holder = KeyHolder { caller: Arc::new(caller), limit: self.limits.user };
@@ -254,7 +254,7 @@ impl AccessSettings {
 
 impl KeyText {
     fn read(self, place: &str, usual: Limit) -> Result<(KeyHash, KeyHolder), AccessFault> {
-        let Self { name, tenant, may, hash, limits } = self;
+        let Self { name, tenant, permissions, hash, limits } = self;
         let parsed = blake3::Hash::from_hex(hash.as_bytes());
         let hash = parsed.map_err(|_| {
             fault(
@@ -266,7 +266,7 @@ impl KeyText {
         if name.is_empty() {
             return Err(fault(&format!("{place}.name"), "a name", "none"));
         }
-        let rights = read_rights(place, &may)?;
+        let rights = read_rights(place, &permissions)?;
         let tenant = tenant.as_deref().map(Tenant::new).unwrap_or_default();
         let caller = Caller { name: name.into(), tenant, rights, only: None };
         let limit = limits.read(&format!("{place}.limits"), usual)?;
@@ -324,14 +324,14 @@ fn read_quota(text: &str) -> Option<Quota> {
     Some(Quota { requests, window })
 }
 
-fn read_rights(place: &str, may: &[String]) -> Result<Rights, AccessFault> {
-    const EXPECTED: &str = "some of read, change, solve, metrics and operate";
+fn read_rights(place: &str, permissions: &[String]) -> Result<Rights, AccessFault> {
+    const EXPECTED: &str = "some of read, change, solve, metrics and admin";
     let named = |name: &String| {
-        Right::named(name).ok_or_else(|| fault(&format!("{place}.may"), EXPECTED, name))
+        Right::named(name).ok_or_else(|| fault(&format!("{place}.permissions"), EXPECTED, name))
     };
-    let rights: Rights = may.iter().map(named).collect::<Result<_, _>>()?;
+    let rights: Rights = permissions.iter().map(named).collect::<Result<_, _>>()?;
     match rights.is_empty() {
-        true => Err(fault(&format!("{place}.may"), EXPECTED, "none")),
+        true => Err(fault(&format!("{place}.permissions"), EXPECTED, "none")),
         false => Ok(rights),
     }
 }
@@ -353,14 +353,14 @@ impl Grant {
         place: &str,
         tenant: Option<String>,
         tenant_claim: Option<String>,
-        may: &[String],
+        permissions: &[String],
     ) -> Result<Self, AccessFault> {
         if tenant.is_some() && tenant_claim.is_some() {
             let expected = "either `tenant` or `tenant_claim`";
             return Err(fault(place, expected, "both"));
         }
         let tenant = tenant.as_deref().map(Tenant::new).unwrap_or_default();
-        Ok(Self { tenant, tenant_claim, rights: read_rights(place, may)? })
+        Ok(Self { tenant, tenant_claim, rights: read_rights(place, permissions)? })
     }
 
     /// Who holds a token with these members (RFC 7519, RFC 7662, RFC 9068). A `scope` that names rights, such as
@@ -424,7 +424,7 @@ mod tests {
     fn a_file_says_who_may_do_what_and_how_often() {
         let text = format!(
             "keys:
-  - {{name: meter-7, tenant: grid, may: [change], hash: {HASH}, limits: {{requests: 5/1m}}}}
+  - {{name: meter-7, tenant: grid, permissions: [change], hash: {HASH}, limits: {{requests: 5/1m}}}}
 limits:
   address: {{requests: off, streams: 50}}
 "
@@ -441,8 +441,9 @@ limits:
 
     #[test]
     fn what_cannot_be_used_is_named_with_its_place() {
-        let key =
-            |members: &str| format!("keys: [{{name: a, may: [read], hash: {HASH}{members}}}]");
+        let key = |members: &str| {
+            format!("keys: [{{name: a, permissions: [read], hash: {HASH}{members}}}]")
+        };
         assert!(!AccessSettings::from_yaml(&key("")).unwrap().knows_nobody());
         for text in ["", "limits: {}", "keys:", "keys: []\nissuers:\nlimits:"] {
             assert!(AccessSettings::from_yaml(text).unwrap().knows_nobody(), "`{text}`");
@@ -453,18 +454,19 @@ limits:
             (key(", limits: {requests: 10/0s}"), "such as 1000/1h, found `10/0s`"),
             (key(", limits: {streams: -1}"), "whole number, found `-1`"),
             (key(", rights: []"), "rights"),
-            ("keys: [{name: a, may: [raed], hash: 00}]".to_owned(), "keys[0].hash"),
-            (key("").replace("read", "raed"), "keys[0].may: expected some of read, change"),
-            (key("").replace("[read]", "[]"), "keys[0].may"),
+            ("keys: [{name: a, permissions: [raed], hash: 00}]".to_owned(), "keys[0].hash"),
+            (key("").replace("read", "raed"), "keys[0].permissions: expected some of read, change"),
+            (key("").replace("[read]", "[]"), "keys[0].permissions"),
             (key("").replace("name: a", "name: ''"), "keys[0].name"),
             (
                 format!(
-                    "keys: [{{name: a, may: [read], hash: {HASH}}}, {{name: b, may: [read], hash: {HASH}}}]"
+                    "keys: [{{name: a, permissions: [read], hash: {HASH}}}, {{name: b, permissions: [read], hash: {HASH}}}]"
                 ),
                 "keys[1].hash",
             ),
             (
-                "issuers: [{issuer: login.example, audience: weir, may: [read]}]".to_owned(),
+                "issuers: [{issuer: login.example, audience: weir, permissions: [read]}]"
+                    .to_owned(),
                 "issuers[0].issuer: expected an address that begins with https://",
             ),
         ] {
@@ -487,8 +489,8 @@ limits:
     #[test]
     fn the_scope_of_a_token_takes_rights_away_and_gives_none() {
         let grant = |tenant_claim: Option<&str>| {
-            let may = ["read", "solve"].map(str::to_owned);
-            Grant::read("", None, tenant_claim.map(str::to_owned), &may).unwrap()
+            let permissions = ["read", "solve"].map(str::to_owned);
+            Grant::read("", None, tenant_claim.map(str::to_owned), &permissions).unwrap()
         };
         let rights = |scope: &str| {
             let caller = grant(None).caller(&json!({ "sub": "a", "scope": scope })).unwrap();
@@ -496,7 +498,7 @@ limits:
         };
         assert_eq!(rights("openid email"), [Right::Read, Right::Solve]);
         assert_eq!(rights("weir:read openid"), [Right::Read]);
-        assert_eq!(rights("weir:operate"), []);
+        assert_eq!(rights("weir:admin"), []);
         let list = json!({ "sub": "a", "scope": ["weir:read"], "scp": "openid" });
         assert!(!grant(None).caller(&list).unwrap().may(Right::Solve));
         let of_claim = |claims| grant(Some("org")).caller(&claims).map(|caller| caller.tenant);

@@ -14,7 +14,7 @@ pub struct AccuracyFields {
     pub error_bound: StatedBound,
     /// A warning for people. Present if fewer than three digits of `x` are certain.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub certainty: Option<String>,
+    pub accuracy_warning: Option<String>,
     /// Present if rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rounding_limited: bool,
@@ -25,14 +25,19 @@ pub struct AccuracyFields {
     /// Number of such parts that are not listed, if any.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(range(min = 1))]
-    pub undetermined_more: usize,
+    pub undetermined_omitted: usize,
 }
 
 impl From<Accuracy> for AccuracyFields {
     fn from(accuracy: Accuracy) -> Self {
-        let Accuracy { error_bound, certainty, rounding_limited, undetermined, undetermined_more } =
-            accuracy;
-        Self { error_bound, certainty, rounding_limited, undetermined, undetermined_more }
+        let Accuracy {
+            error_bound,
+            accuracy_warning,
+            rounding_limited,
+            undetermined,
+            undetermined_omitted,
+        } = accuracy;
+        Self { error_bound, accuracy_warning, rounding_limited, undetermined, undetermined_omitted }
     }
 }
 

@@ -39,7 +39,7 @@ pub struct Joined<'a> {
     #[serde(flatten)]
     agent: Agent<'a>,
     /// Whether reports must be signed, because the server has a fixed list of agents.
-    must_sign: bool,
+    signature_required: bool,
     warnings: &'a [Warning],
 }
 
@@ -48,7 +48,7 @@ pub struct Joined<'a> {
 pub struct Agents<'a> {
     agents: Vec<Agent<'a>>,
     /// Whether reports must be signed, because the server has a fixed list of agents.
-    must_sign: bool,
+    signature_required: bool,
 }
 
 impl Introduction {
@@ -94,9 +94,9 @@ impl Introduction {
     }
 
     /// The answer when it has joined.
-    pub fn welcome(&self, must_sign: bool) -> Joined<'_> {
+    pub fn welcome(&self, signature_required: bool) -> Joined<'_> {
         let agent = Agent { node_id: &self.name, public_key: Hex(self.key.0) };
-        Joined { agent, must_sign, warnings: &self.warnings }
+        Joined { agent, signature_required, warnings: &self.warnings }
     }
 }
 
@@ -131,14 +131,14 @@ pub fn roster_from_json(text: &[u8]) -> Result<Roster, Problem> {
 }
 
 /// A document that [`roster_from_json`] reads. O(agents).
-pub fn roster_to_json(roster: &Roster, must_sign: bool) -> Agents<'_> {
+pub fn roster_to_json(roster: &Roster, signature_required: bool) -> Agents<'_> {
     let agents = roster.0.iter().map(|(name, key)| Agent { node_id: name, public_key: Hex(key.0) });
-    Agents { agents: agents.collect(), must_sign }
+    Agents { agents: agents.collect(), signature_required }
 }
 
 /// The problem of an agent of this name that cannot join or leave.
 pub fn roster_problem(name: &str, refusal: &RosterRefusal) -> Problem {
-    let (kind, way_out) = match refusal {
+    let (kind, hint) = match refusal {
         RosterRefusal::NameTaken => (ProblemKind::AgentConflict, "choose another `node_id`"),
         RosterRefusal::KeyTaken(_) => {
             (ProblemKind::AgentConflict, "join under that name, or make another key")
@@ -147,12 +147,12 @@ pub fn roster_problem(name: &str, refusal: &RosterRefusal) -> Problem {
             (ProblemKind::TooManyAgents, "remove one by `DELETE /api/v1/swarm/agents/{node_id}`")
         }
         RosterRefusal::Fixed => {
-            (ProblemKind::AgentsFixed, "ask the operator to change the file of `--agents`")
+            (ProblemKind::AgentListReadOnly, "ask the operator to change the file of `--agents`")
         }
     };
     let mut faults = Faults::default();
     faults.push(fault_of("", name, refusal));
-    Problem::of_faults(kind, &faults).with_way_out(way_out)
+    Problem::of_faults(kind, &faults).with_way_out(hint)
 }
 
 fn fault_of(place: &str, name: &str, refusal: &RosterRefusal) -> Fault {

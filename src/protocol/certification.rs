@@ -39,7 +39,7 @@ pub struct Certification {
     /// How many it takes.
     pub quorum: usize,
     /// One for each validator, in the order of their list.
-    pub witnesses: Vec<WitnessAnswer>,
+    pub validators: Vec<WitnessAnswer>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Certificate>,
 }
@@ -47,9 +47,9 @@ pub struct Certification {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WitnessAnswer {
     pub validator: String,
-    pub said: Said,
+    pub outcome: Said,
     /// Whether it was sent the whole system for this, because its copy was missing or differed.
-    pub fetched: bool,
+    pub replica_fetched: bool,
 }
 
 /// What a witness has said. The guide explains each, under "Certificates".
@@ -58,12 +58,12 @@ pub struct WitnessAnswer {
 pub enum Said {
     Confirmed,
     Refuted,
-    Silent,
+    TimedOut,
     Unreachable,
     Invalid,
-    CopyDiffers,
+    ReplicaMismatch,
     Superseded,
-    NoRoom,
+    OutOfMemory,
     LedgerFailed,
 }
 
@@ -101,7 +101,7 @@ pub struct Contradiction {
 impl Certification {
     /// Whether the quorum is missed only because witnesses have signed something else for this version or a later one.
     pub fn is_superseded(&self) -> bool {
-        let superseded = self.witnesses.iter().filter(|it| it.said == Said::Superseded).count();
+        let superseded = self.validators.iter().filter(|it| it.outcome == Said::Superseded).count();
         !self.certified && self.signed + superseded >= self.quorum
     }
 }
@@ -112,12 +112,12 @@ impl Said {
         match self {
             Self::Confirmed => "has signed",
             Self::Refuted => "has found a larger residual",
-            Self::Silent => "has not answered",
+            Self::TimedOut => "has not answered",
             Self::Unreachable => "cannot be reached, or has another list of validators",
             Self::Invalid => "has given no valid vote",
-            Self::CopyDiffers => "has lost its copy, or holds another system",
+            Self::ReplicaMismatch => "has lost its copy, or holds another system",
             Self::Superseded => "has signed a later version, or another system for this one",
-            Self::NoRoom => "has no room for the system",
+            Self::OutOfMemory => "has no room for the system",
             Self::LedgerFailed => "cannot write down what it signs",
         }
     }

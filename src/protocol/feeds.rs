@@ -17,7 +17,7 @@ pub struct FeedCursor {
     pub feed: FeedName,
     pub position: FeedPosition,
     /// Updates of the feed that the session has refused.
-    pub refused: u64,
+    pub rejected: u64,
     /// How often updates may have been lost before the session read them.
     pub gaps: u64,
 }
@@ -61,7 +61,7 @@ pub fn read_feeds(
             }
             Some(feed) if cursors.iter().any(|it| it.feed == feed) => {}
             Some(feed) => {
-                cursors.push(FeedCursor { feed, position: FeedPosition(0), refused: 0, gaps: 0 })
+                cursors.push(FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 })
             }
         }
         Ok(())

@@ -127,16 +127,16 @@ impl FrameBody {
 pub struct Restored {
     /// The version of the system, as it was counted before; from now on it is that of the frame. Versions
     /// between the two are no more.
-    pub kept_version: SystemVersion,
+    pub durable_version: SystemVersion,
     /// How often the session was restored, this time included.
-    pub restorations: u64,
+    pub epoch: u64,
 }
 
 /// Whether what is accepted is kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DurabilityChanged {
-    #[serde(rename = "kept")]
-    pub is_kept: bool,
+    #[serde(rename = "durable")]
+    pub durable: bool,
     /// Why not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
@@ -254,7 +254,7 @@ pub struct LiveUpdate {
     #[serde(flatten)]
     pub settled: Option<SettledVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub engine: Option<EngineUpdate>,
+    pub strategy: Option<EngineUpdate>,
     #[serde(with = "ErrorBound")]
     pub error_bound: StatedBound,
 }
@@ -276,7 +276,7 @@ pub struct EngineUpdate {
     pub name: EngineName,
     /// What the work was foreseen to take, and what it took.
     pub predicted_ms: f64,
-    pub took_ms: f64,
+    pub elapsed_ms: f64,
     /// Matrix entries read or written.
     pub touched_entries: u64,
 }
@@ -372,7 +372,7 @@ pub struct CorrectionEffect {
     /// The damping factor of a stationary method.
     pub damping: Option<f64>,
     /// `‖b − A x‖₂` as it was tracked before the correction.
-    pub believed_residual_norm: Option<f64>,
+    pub tracked_residual_norm: Option<f64>,
     /// `‖b − A x‖₂` as it was measured afterward.
     #[serde(serialize_with = "finite")]
     pub residual_norm: Option<f64>,
@@ -457,7 +457,7 @@ pub struct StreamError {
     pub detail: String,
     /// What would work instead, where there is something.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub way_out: Option<String>,
+    pub hint: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -490,7 +490,7 @@ pub enum EndReason {
     Stagnated,
     Singular,
     PrecisionLimit,
-    UnsuitedPreconditioner,
+    UnsuitablePreconditioner,
     /// No node has the memory for it. A session that is kept stays in the store; this frame then has the number of the
     /// one before it.
     MemoryBudget,
@@ -501,7 +501,7 @@ pub enum EndReason {
     /// Nobody wanted anything of it for too long.
     Idle,
     /// It was moved to the store to make room, and goes on when it is wanted.
-    Parked,
+    Evicted,
     /// Another node goes on with it.
     Moved,
     /// It was at another node, and no node has it any more. This frame has the number of the one before it.
@@ -509,7 +509,7 @@ pub enum EndReason {
     /// A client asked with DELETE.
     Deleted,
     /// Nobody listened any more.
-    ListenerGone,
+    SubscriberDisconnected,
     /// The listener may no longer follow the session, which goes on. This frame has the number of the one before it.
     AccessEnded,
     /// The node is shutting down.
@@ -525,11 +525,11 @@ impl EndReason {
             Self::TimeBudget => "the time budget is spent",
             Self::Expired => "the session reached its longest duration",
             Self::Idle => "nobody has wanted anything of the session for too long",
-            Self::Parked => "the session was moved to the store, and goes on when it is wanted",
+            Self::Evicted => "the session was moved to the store, and goes on when it is wanted",
             Self::Moved => "another node goes on with the session: come back by any of them",
             Self::Lost => "the session has ended while it was out of reach, or with its node",
             Self::Deleted => "the session was deleted",
-            Self::ListenerGone => "nobody listens any more",
+            Self::SubscriberDisconnected => "nobody listens any more",
             Self::AccessEnded => "the listener may no longer follow the session",
             Self::MemoryBudget => "the node has no memory left for what the solve needs",
             Self::Draining => "the node is shutting down",
@@ -542,7 +542,7 @@ impl EndReason {
             | Self::Stagnated
             | Self::Singular
             | Self::PrecisionLimit
-            | Self::UnsuitedPreconditioner
+            | Self::UnsuitablePreconditioner
             | Self::Corrupted => "the solve ended",
         };
         text.to_owned()
@@ -560,16 +560,16 @@ impl EndReason {
             Self::Stagnated => "stagnated",
             Self::Singular => "singular",
             Self::PrecisionLimit => "precision_limit",
-            Self::UnsuitedPreconditioner => "unsuited_preconditioner",
+            Self::UnsuitablePreconditioner => "unsuitable_preconditioner",
             Self::MemoryBudget => "memory_budget",
             Self::Corrupted => "corrupted",
             Self::Expired => "expired",
             Self::Idle => "idle",
-            Self::Parked => "parked",
+            Self::Evicted => "evicted",
             Self::Moved => "moved",
             Self::Lost => "lost",
             Self::Deleted => "deleted",
-            Self::ListenerGone => "listener_gone",
+            Self::SubscriberDisconnected => "subscriber_disconnected",
             Self::AccessEnded => "access_ended",
             Self::Draining => "draining",
             Self::InternalError => "internal_error",

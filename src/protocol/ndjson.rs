@@ -158,19 +158,19 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
 }
 
 fn write_live(object: &mut JsonObject<'_>, live: &LiveUpdate) {
-    let LiveUpdate { converged, settled, engine, error_bound } = live;
+    let LiveUpdate { converged, settled, strategy, error_bound } = live;
     object.flag("converged", *converged);
     if let Some(SettledVersion { version, residual_norm }) = settled {
         object
             .integer("settled_version", version.0)
             .number("settled_residual_norm", *residual_norm);
     }
-    if let Some(EngineUpdate { name, predicted_ms, took_ms, touched_entries }) = engine {
-        object.object("engine", |object| {
+    if let Some(EngineUpdate { name, predicted_ms, elapsed_ms, touched_entries }) = strategy {
+        object.object("strategy", |object| {
             object
                 .text("name", name.as_str())
                 .number("predicted_ms", *predicted_ms)
-                .number("took_ms", *took_ms)
+                .number("elapsed_ms", *elapsed_ms)
                 .integer("touched_entries", *touched_entries);
         });
     }

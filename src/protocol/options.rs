@@ -27,9 +27,9 @@ pub(super) const OPTIONS: [&str; 22] = [
     "sweep",
     "restart",
     "auto_correction",
-    "memory_bytes_max",
+    "max_memory_bytes",
     "time_budget_ms",
-    "x_partial_max",
+    "max_x_partial_entries",
     "update_every",
     "include_solution",
     "flush_interval_ms",
@@ -83,12 +83,12 @@ impl RequestOptions {
             "tolerance" => set(&mut solve.tolerance, reader.number()?),
             "update_tolerance" => set(&mut solve.update_tolerance, reader.number()?),
             "damping" => set(&mut solve.damping, reader.number()?),
-            "max_iterations" => set(&mut solve.iterations_max, reader.integer(1..=u64::MAX)?),
+            "max_iterations" => set(&mut solve.max_iterations, reader.integer(1..=u64::MAX)?),
             "restart" => {
                 set(&mut solve.restart, reader.integer(1..=1_000)?.map(|restart| restart as usize));
             }
-            "memory_bytes_max" => {
-                set(&mut solve.memory_bytes_max, reader.integer(1..=u64::MAX)?);
+            "max_memory_bytes" => {
+                set(&mut solve.max_memory_bytes, reader.integer(1..=u64::MAX)?);
             }
             "time_budget_ms" => stream.time_budget = milliseconds(reader, TIME_BUDGET_MAX)?,
             "flush_interval_ms" => {
@@ -97,7 +97,9 @@ impl RequestOptions {
             "linger_ms" => stream.linger = milliseconds(reader, TIME_BUDGET_MAX)?,
             "auto_correction" => set(&mut solve.auto_correction, reader.boolean()?),
             "include_solution" => set(&mut stream.include_solution, reader.boolean()?),
-            "x_partial_max" => set(&mut stream.x_partial_max, x_partial_max(reader)?),
+            "max_x_partial_entries" => {
+                set(&mut stream.max_x_partial_entries, max_x_partial_entries(reader)?)
+            }
             "update_every" => set(&mut stream.update_every, update_every(reader)?),
             "feeds" => {
                 read_feeds(reader, &mut stream.feeds)?;
@@ -203,7 +205,7 @@ fn milliseconds(
     Ok(reader.integer(1..=longest.as_millis() as u64)?.map(Duration::from_millis))
 }
 
-fn x_partial_max(reader: &mut JsonReader<'_>) -> Result<Option<XPartialMax>, Malformed> {
+fn max_x_partial_entries(reader: &mut JsonReader<'_>) -> Result<Option<XPartialMax>, Malformed> {
     if word(reader, "all")? {
         return Ok(Some(XPartialMax::All));
     }
@@ -245,11 +247,11 @@ mod tests {
 
     #[test]
     fn a_query_reads_like_json_without_quotes() {
-        let pairs = [("method", "cg"), ("tolerance", "1e-6"), ("x_partial_max", "all")];
+        let pairs = [("method", "cg"), ("tolerance", "1e-6"), ("max_x_partial_entries", "all")];
         let options = RequestOptions::of_query(pairs).unwrap();
         assert_eq!(options.solve.method, MethodName::Cg);
         assert_eq!(options.solve.tolerance, 1e-6);
-        assert_eq!(options.stream.x_partial_max, XPartialMax::All);
+        assert_eq!(options.stream.max_x_partial_entries, XPartialMax::All);
     }
 
     #[test]

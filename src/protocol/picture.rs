@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::ids::{SessionId, SystemVersion};
 use crate::layout::picture::{Picture, PicturedEntries};
 
-/// `GET /api/v1/sessions/{id}/picture`. Nodes are told by their number in `places`, from 0.
+/// `GET /api/v1/sessions/{id}/picture`. Nodes are told by their number in `positions`, from 0.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct PictureDocument {
     pub session_id: SessionId,
@@ -15,12 +15,12 @@ pub struct PictureDocument {
     pub kind: PictureKind,
     /// Columns, lines and layers of a grid. Of several layers the middle one is shown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub sides: Option<[usize; 3]>,
+    pub grid_shape: Option<[usize; 3]>,
     /// The unknown that each node shows, where some stand for all. Otherwise node `i` shows `x[i]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub indices: Option<Vec<u32>>,
     /// How far to the right and down each node is; an edge is about 1 long. At most 10,000, none for a profile.
-    pub places: Vec<[f64; 2]>,
+    pub positions: Vec<[f64; 2]>,
     /// Pairs of nodes that the matrix joins.
     pub edges: Vec<[u32; 2]>,
     /// The diagonal entry of each node, where all unknowns are shown.
@@ -56,7 +56,8 @@ impl PictureDocument {
             None => PictureKind::Profile,
         };
         let empty = Picture::default();
-        let Picture { sides, unknowns: shown, places, edges, entries } = picture.unwrap_or(empty);
+        let Picture { sides: grid_shape, unknowns: shown, places: positions, edges, entries } =
+            picture.unwrap_or(empty);
         let is_whole = shown.is_empty() || entries.is_some();
         let (diagonal, couplings) =
             entries.map(|PicturedEntries { diagonal, beside }| (diagonal, beside)).unzip();
@@ -67,9 +68,9 @@ impl PictureDocument {
             system_version,
             unknowns,
             kind,
-            sides,
+            grid_shape,
             indices: (!is_whole).then_some(shown),
-            places: places.into_iter().map(rounded).collect(),
+            positions: positions.into_iter().map(rounded).collect(),
             edges,
             diagonal,
             couplings,

@@ -32,7 +32,7 @@ pub struct Problem {
     pub errors_omitted: u64,
     /// A hint on what to do instead.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub way_out: Option<String>,
+    pub hint: Option<String>,
     /// Seconds after which a retry may succeed. Also sent as the `Retry-After` header.
     #[serde(rename = "retry_after_s", serialize_with = "seconds")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -55,7 +55,7 @@ pub struct More {
     pub owner: Option<String>,
     /// The permission that the caller lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub needs: Option<Right>,
+    pub required_permission: Option<Right>,
     /// The rate limits that were exceeded.
     #[serde(rename = "violated-policies", skip_serializing_if = "Vec::is_empty")]
     pub violated_policies: Vec<&'static str>,
@@ -73,7 +73,7 @@ pub struct ProblemEntry {
     pub found: Option<String>,
     /// The server's current value, if the error depends on it.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "finite")]
-    pub held: Option<f64>,
+    pub current: Option<f64>,
 }
 
 impl From<&Fault> for ProblemEntry {
@@ -83,7 +83,7 @@ impl From<&Fault> for ProblemEntry {
             detail: format!("expected {expected}, found {found}"),
             expected: Some(expected.clone()),
             found: Some(found.clone()),
-            held: None,
+            current: None,
         }
     }
 }
@@ -95,14 +95,14 @@ impl Problem {
             detail: detail.into(),
             errors: vec![],
             errors_omitted: 0,
-            way_out: None,
+            hint: None,
             retry_after: None,
             more: None,
         }
     }
 
-    pub fn with_way_out(self, way_out: impl Into<String>) -> Self {
-        Self { way_out: Some(way_out.into()), ..self }
+    pub fn with_way_out(self, hint: impl Into<String>) -> Self {
+        Self { hint: Some(hint.into()), ..self }
     }
 
     pub fn with_retry_after(self, retry_after: Duration) -> Self {
@@ -113,7 +113,7 @@ impl Problem {
     pub fn elsewhere(detail: impl Into<String>, owner: &str) -> Self {
         Self {
             more: Some(Box::new(More { owner: Some(owner.to_owned()), ..More::default() })),
-            ..Self::new(ProblemKind::SessionElsewhere, detail)
+            ..Self::new(ProblemKind::NotSessionOwner, detail)
         }
     }
 
@@ -127,8 +127,8 @@ impl Problem {
     pub fn forbidden(right: Right) -> Self {
         let detail = format!("this key or token does not allow to `{right}`");
         Self {
-            more: Some(Box::new(More { needs: Some(right), ..More::default() })),
-            ..Self::new(ProblemKind::InsufficientRights, detail)
+            more: Some(Box::new(More { required_permission: Some(right), ..More::default() })),
+            ..Self::new(ProblemKind::InsufficientPermissions, detail)
         }
     }
 
@@ -164,7 +164,7 @@ impl From<Malformed> for Problem {
             detail: malformed.detail,
             expected: None,
             found: None,
-            held: None,
+            current: None,
         });
         problem
     }
@@ -173,7 +173,7 @@ impl From<Malformed> for Problem {
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
         let detail = refusal.to_string();
-        let way_out = Error::from(Diagnosis::Refused(refusal.clone())).hint().map(str::to_owned);
+        let hint = Error::from(Diagnosis::Refused(refusal.clone())).hint().map(str::to_owned);
         let (kind, pointer) = match &refusal {
             Refusal::ZeroDiagonal { .. }
             | Refusal::NotSymmetric { .. }
@@ -199,8 +199,9 @@ impl From<Refusal> for Problem {
             }
             _ => (None, None),
         };
-        let entry = ProblemEntry { pointer, detail: detail.clone(), expected, found, held: None };
-        Self { errors: vec![entry], way_out, ..Self::new(kind, detail) }
+        let entry =
+            ProblemEntry { pointer, detail: detail.clone(), expected, found, current: None };
+        Self { errors: vec![entry], hint, ..Self::new(kind, detail) }
     }
 }
 
@@ -218,6 +219,6 @@ mod tests {
             instead: MethodName::Hybrid,
         });
         let text = String::from_utf8(problem.to_json()).unwrap();
-        insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"The method cannot work on this system","status":422,"detail":"cg needs a positive definite matrix, but diagonal entry 3 is -1; try hybrid","errors":[{"pointer":"/method","detail":"cg needs a positive definite matrix, but diagonal entry 3 is -1; try hybrid"}],"way_out":"use method `hybrid`, which chooses for you"}"#);
+        insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"The method cannot work on this system","status":422,"detail":"cg needs a positive definite matrix, but diagonal entry 3 is -1; try hybrid","errors":[{"pointer":"/method","detail":"cg needs a positive definite matrix, but diagonal entry 3 is -1; try hybrid"}],"hint":"use method `hybrid`, which chooses for you"}"#);
     }
 }

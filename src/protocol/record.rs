@@ -120,19 +120,19 @@ struct OptionsText<'a> {
     preconditioner: Option<Cow<'a, str>>,
     tolerance: f64,
     update_tolerance: f64,
-    iterations_max: u64,
+    max_iterations: u64,
     damping: f64,
     sweep: Cow<'a, str>,
     restart: u64,
     auto_correction: bool,
-    memory_bytes_max: u64,
+    max_memory_bytes: u64,
 }
 
 #[derive(Serialize, Deserialize)]
 struct StreamText {
     time_budget: Option<Duration>,
     /// None for all of them.
-    x_partial_max: Option<u32>,
+    max_x_partial_entries: Option<u32>,
     update_every: Option<NonZeroU64>,
     include_solution: bool,
     flush_interval: Option<Duration>,
@@ -363,24 +363,24 @@ impl OptionsText<'_> {
             preconditioner,
             tolerance,
             update_tolerance,
-            iterations_max,
+            max_iterations,
             damping,
             sweep,
             restart,
             auto_correction,
-            memory_bytes_max,
+            max_memory_bytes,
         } = options;
         Self {
             method: method.as_str().into(),
             preconditioner: preconditioner.map(|name| name.as_str().into()),
             tolerance,
             update_tolerance,
-            iterations_max,
+            max_iterations,
             damping,
             sweep: sweep.as_str().into(),
             restart: restart as u64,
             auto_correction,
-            memory_bytes_max,
+            max_memory_bytes,
         }
     }
 
@@ -394,12 +394,12 @@ impl OptionsText<'_> {
             preconditioner,
             tolerance: self.tolerance,
             update_tolerance: self.update_tolerance,
-            iterations_max: self.iterations_max,
+            max_iterations: self.max_iterations,
             damping: self.damping,
             sweep: named(&self.sweep)?,
             restart: usize::try_from(self.restart).unwrap_or(usize::MAX),
             auto_correction: self.auto_correction,
-            memory_bytes_max: self.memory_bytes_max,
+            max_memory_bytes: self.max_memory_bytes,
         })
     }
 }
@@ -408,7 +408,7 @@ impl StreamText {
     fn of(stream: &StreamOptions) -> Self {
         let &StreamOptions {
             time_budget,
-            x_partial_max,
+            max_x_partial_entries,
             update_every,
             include_solution,
             flush_interval,
@@ -422,7 +422,7 @@ impl StreamText {
         } = stream;
         Self {
             time_budget,
-            x_partial_max: match x_partial_max {
+            max_x_partial_entries: match max_x_partial_entries {
                 XPartialMax::All => None,
                 XPartialMax::AtMost(entries) => Some(entries),
             },
@@ -445,7 +445,9 @@ impl StreamText {
     fn read(self) -> StreamOptions {
         StreamOptions {
             time_budget: self.time_budget,
-            x_partial_max: self.x_partial_max.map_or(XPartialMax::All, XPartialMax::AtMost),
+            max_x_partial_entries: self
+                .max_x_partial_entries
+                .map_or(XPartialMax::All, XPartialMax::AtMost),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             include_solution: self.include_solution,
             flush_interval: self.flush_interval,
@@ -542,7 +544,7 @@ mod tests {
                 ..Options::default()
             },
             stream: StreamOptions {
-                x_partial_max: XPartialMax::All,
+                max_x_partial_entries: XPartialMax::All,
                 update_every: UpdateEvery::Every(NonZeroU64::MIN),
                 live: true,
                 time_budget: Some(Duration::from_millis(1_500)),

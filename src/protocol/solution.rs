@@ -26,7 +26,7 @@ pub struct SolutionDocument<'a> {
     pub end_reason: Option<EndReason>,
     /// Why the system cannot be solved until it is changed again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub obstacle: Option<&'a str>,
+    pub unsolvable_reason: Option<&'a str>,
     pub iteration: u64,
     pub unknowns: usize,
     #[serde(flatten)]
@@ -63,7 +63,7 @@ pub struct SolveDocument<'a> {
     pub detail: &'a str,
     /// A hint on what to do if the solve has not converged.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub way_out: Option<&'a str>,
+    pub hint: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub method: Option<MethodName>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -35,7 +35,7 @@ pub struct SessionStatus {
     pub settled_version: Option<SystemVersion>,
     /// What keeps the system from being solved before it is changed again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub obstacle: Option<String>,
+    pub unsolvable_reason: Option<String>,
     /// Present while this status may be stale: the lease of the session's server expired this many milliseconds ago, and
     /// another server may have taken the session over.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,7 +66,7 @@ pub struct SessionStatus {
     pub residual_trend: Option<ResidualTrend>,
     pub tolerance: f64,
     pub flops: u64,
-    pub listeners: usize,
+    pub subscribers: usize,
     pub memory_usage_mb: f64,
 }
 
@@ -95,7 +95,7 @@ impl From<&ResidualHistory> for ResidualCourse {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ResidualTrend {
     /// `falling`, `flat` or `rising`.
-    pub course: Course,
+    pub direction: Course,
     /// The factor from one announced state to the next.
     pub factor: f64,
     /// States that it is read from.
@@ -104,8 +104,8 @@ pub struct ResidualTrend {
 
 impl From<Trend> for ResidualTrend {
     fn from(trend: Trend) -> Self {
-        let Trend { course, factor, states } = trend;
-        Self { course, factor, states }
+        let Trend { course: direction, factor, states } = trend;
+        Self { direction, factor, states }
     }
 }
 
@@ -116,18 +116,18 @@ pub enum SessionState {
     /// Its system is solved, and it takes changes.
     Live,
     /// It is in the store alone, and goes on when it is wanted.
-    Parked,
+    Evicted,
     Ended,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SessionDurability {
-    Kept,
+    Durable,
     /// Its latest changes are on their way to the store.
     Pending,
     /// The store has failed.
-    NotKept,
+    NotDurable,
 }
 
 /// What a node holds and has done since it started.
@@ -136,16 +136,16 @@ pub struct NodeStatus {
     pub draining: bool,
     pub uptime_ms: u64,
     pub running_sessions: usize,
-    pub running_sessions_max: usize,
+    pub max_running_sessions: usize,
     pub ended_sessions: usize,
     /// Running ones that rest and are kept, and may be moved to the store where room is needed.
     pub idle_sessions: usize,
     /// Live sessions that are in the store alone.
-    pub parked_sessions: usize,
+    pub evicted_sessions: usize,
     pub memory_usage_mb: f64,
     pub memory_limit_mb: f64,
     pub opened_sessions_total: u64,
-    pub refused_sessions_total: u64,
+    pub rejected_sessions_total: u64,
     /// Where sessions are kept; absent where they are not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreStatus>,
@@ -195,7 +195,7 @@ pub struct NodeOverview {
     pub sessions: Vec<SessionStatus>,
     /// Servers whose sessions are missing, because they have not answered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub silent_nodes: Vec<String>,
+    pub unreachable_nodes: Vec<String>,
 }
 
 /// `POST /api/v1/sessions/{id}/link`.
@@ -238,7 +238,7 @@ pub struct SwarmStatus {
     pub contradictions: Vec<Contradiction>,
     /// For callers who may read the figures of the node, where others can share its store.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub refused_links: Option<RefusedLinks>,
+    pub rejected_links: Option<RefusedLinks>,
     /// Present while other servers may have taken over this server's sessions: the milliseconds since its lease expired.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated_ms: Option<u32>,
@@ -250,9 +250,9 @@ pub struct RefusedLinks {
     /// No lease shows the key of the other side.
     pub unknown_key: u64,
     /// The other side speaks a version that is not understood.
-    pub other_version: u64,
+    pub version_mismatch: u64,
     /// A message was too long, or could not be read.
-    pub broken_message: u64,
+    pub malformed_message: u64,
 }
 
 /// A server that holds a lease.
@@ -265,9 +265,9 @@ pub struct SwarmNode {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sessions: Option<usize>,
     /// How long others wait for it if it does not renew its lease, in milliseconds.
-    pub lease_left_ms: u64,
+    pub lease_remaining_ms: u64,
     /// Whether it is the server that was asked.
-    pub asked: bool,
+    pub is_self: bool,
 }
 
 /// Counts since the node started.
@@ -282,10 +282,10 @@ pub struct NodeTotals {
     pub corrections_total: u64,
     /// Whole systems that it was sent as a validator. More than one for each session means that it has missed updates, or
     /// lacks memory.
-    pub copies_fetched_total: u64,
+    pub replicas_fetched_total: u64,
     /// Times that a session could not be kept any more.
     pub store_failures_total: u64,
     pub frames_conflated_total: u64,
-    pub listeners_stalled_total: u64,
+    pub subscribers_stalled_total: u64,
     pub records_dropped_total: u64,
 }

@@ -18,7 +18,7 @@ pub struct StreamOptions {
     /// The solve ends with `time_budget` when it has run this long; `None` leaves it to
     /// `max_iterations`.
     pub time_budget: Option<Duration>,
-    pub x_partial_max: XPartialMax,
+    pub max_x_partial_entries: XPartialMax,
     pub update_every: UpdateEvery,
     /// Whether the whole of `x` is sent before the end.
     pub include_solution: bool,
@@ -46,7 +46,7 @@ impl Default for StreamOptions {
     fn default() -> Self {
         Self {
             time_budget: None,
-            x_partial_max: XPartialMax::AtMost(16),
+            max_x_partial_entries: XPartialMax::AtMost(16),
             update_every: UpdateEvery::Auto,
             include_solution: true,
             flush_interval: None,

@@ -98,7 +98,7 @@ fn of_file(file: &str, error: &MatrixFileError) -> Problem {
         detail: error.to_string(),
         expected: None,
         found: None,
-        held: None,
+        current: None,
     };
     Problem { errors: vec![entry], ..Problem::new(kind, format!("{file}: {error}")) }
 }

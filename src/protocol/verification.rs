@@ -223,7 +223,7 @@ pub struct VerificationResult {
     pub residual_threshold: f64,
     /// The residual norm over the checked rows.
     #[serde(serialize_with = "finite")]
-    pub residual_norm_seen: f64,
+    pub residual_norm_sampled: f64,
     /// The residual norm extrapolated to all rows; exact if all were checked.
     #[serde(serialize_with = "finite")]
     pub residual_norm_estimated: f64,
@@ -251,7 +251,7 @@ pub struct Detection {
     pub one_row: f64,
     /// The probability of finding a faulty row if one row in a hundred is faulty.
     #[schemars(range(min = 0, max = 1))]
-    pub one_row_in_a_hundred: f64,
+    pub one_percent_of_rows: f64,
     #[schemars(range(min = 0, max = 1))]
     pub confidence: f64,
     /// The smallest number of faulty rows that is detected with that confidence.
@@ -277,7 +277,7 @@ impl VerificationResult {
             converged: claim.is_settled,
             residual_components: verdict.components,
             residual_threshold: claim.residual_threshold,
-            residual_norm_seen: verdict.residual_norm_seen,
+            residual_norm_sampled: verdict.residual_norm_sampled,
             residual_norm_estimated: verdict.residual_norm_estimated,
             rows_probed: verdict.rows,
             unknowns: claim.order,
@@ -286,7 +286,7 @@ impl VerificationResult {
             faults: verdict.faults,
             detection: Detection {
                 one_row: verdict.reach.detection(1),
-                one_row_in_a_hundred: verdict.reach.detection(claim.order.div_ceil(100)),
+                one_percent_of_rows: verdict.reach.detection(claim.order.div_ceil(100)),
                 confidence: CONFIDENCE,
                 rows: verdict.reach.detectable(),
             },

@@ -18,13 +18,13 @@ pub struct NodeConfig {
     /// thread was at its limit while the other core rested for a third of its time.
     pub session_threads: u16,
     /// Sessions at work at the same time (plan 1.4).
-    pub running_sessions_max: usize,
+    pub max_running_sessions: usize,
     /// Streams that are followed at the same time (plan 1.4), over whatever connection.
     pub streams_max: usize,
     /// Ended sessions whose solution can still be read.
     pub ended_sessions_max: usize,
     /// Bytes that all sessions together may hold.
-    pub memory_bytes_max: u64,
+    pub max_memory_bytes: u64,
     /// Bytes that a validator may hold beside that, in copies of systems.
     pub copies_bytes_max: u64,
     /// Work between two looks at the mailbox: this long or one iteration, whichever is more.
@@ -34,7 +34,7 @@ pub struct NodeConfig {
     /// Of the latest frames of a session, kept for listeners that come again.
     pub history_bytes_max: usize,
     /// A listener that takes nothing for this long is ended.
-    pub stall_limit: Duration,
+    pub stall_timeout: Duration,
     /// A session ends after this long (plan 1.4).
     pub session_duration_max: Duration,
     /// A live session of which nobody has wanted anything for this long ends (plan 7.4).
@@ -51,7 +51,7 @@ pub struct NodeConfig {
     /// When accepted changes are kept, where a store was given.
     pub durability: Durability,
     /// Streams get this long to take their end frames when the node shuts down (plan 1.4).
-    pub drain_limit: Duration,
+    pub drain_timeout: Duration,
 }
 
 impl NodeConfig {
@@ -62,15 +62,15 @@ impl NodeConfig {
             workers: cores,
             heavy_workers: cores,
             session_threads: (cores / 4).max(2).min(cores),
-            running_sessions_max: 1_000,
+            max_running_sessions: 1_000,
             streams_max: 1_000,
             ended_sessions_max: 1_000,
-            memory_bytes_max: 8 << 30,
+            max_memory_bytes: 8 << 30,
             copies_bytes_max: 2 << 30,
             quantum: Duration::from_micros(500),
             heartbeat_interval: Duration::from_secs(15),
             history_bytes_max: 128 << 10,
-            stall_limit: Duration::from_secs(30),
+            stall_timeout: Duration::from_secs(30),
             session_duration_max: Duration::from_secs(3_600),
             session_idle_max: Duration::from_secs(3_600),
             parkable_after: Duration::from_secs(10),
@@ -78,7 +78,7 @@ impl NodeConfig {
             linger: Duration::from_secs(60),
             agents: None,
             durability: Durability::Interval(Duration::from_millis(50)),
-            drain_limit: Duration::from_secs(30),
+            drain_timeout: Duration::from_secs(30),
         }
     }
 }

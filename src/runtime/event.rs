@@ -22,17 +22,17 @@ pub enum Event {
         nonzeros: usize,
         method: MethodName,
     },
-    SessionRefused {
+    SessionRejected {
         reason: &'static str,
     },
-    ListenerJoined {
+    SubscriberJoined {
         session: SessionId,
         subscription: SubscriptionId,
     },
-    ListenerLeft {
+    SubscriberLeft {
         session: SessionId,
         subscription: SubscriptionId,
-        cause: ListenerLeft,
+        cause: SubscriberLeft,
     },
     QuantumStarted {
         session: SessionId,
@@ -54,21 +54,21 @@ pub enum Event {
         message: String,
     },
     /// A set-up of a live session was begun in the background.
-    SetUpStarted {
+    SetupStarted {
         session: SessionId,
         worker: WorkerId,
         engine: EngineName,
         waited: Duration,
     },
     /// It is on its way home.
-    SetUpDone {
+    SetupDone {
         session: SessionId,
         worker: WorkerId,
         engine: EngineName,
         took: Duration,
     },
     /// It was lost with the worker that made it.
-    SetUpFailed {
+    SetupFailed {
         session: SessionId,
         worker: WorkerId,
         engine: EngineName,
@@ -85,7 +85,7 @@ pub enum Event {
         to: MethodName,
     },
     /// A session's residual is not what it should be, or rows of its state are not.
-    DriftFound {
+    DriftDetected {
         session: SessionId,
         kind: DriftKind,
         /// In parts of what it should be.
@@ -114,7 +114,7 @@ pub enum Event {
     /// A session that was kept goes on.
     SessionRestored {
         session: SessionId,
-        kept_version: SystemVersion,
+        durable_version: SystemVersion,
         life: u64,
     },
     /// A record of a session that cannot be gone on with.
@@ -123,7 +123,7 @@ pub enum Event {
         fault: String,
     },
     /// The store has failed a session.
-    NoLongerKept {
+    DurabilityLost {
         session: SessionId,
         fault: String,
     },
@@ -134,7 +134,7 @@ pub enum Event {
         residual_norm: Option<f64>,
     },
     /// It is in the store alone, and gave back so much memory.
-    SessionParked {
+    SessionEvicted {
         session: SessionId,
         memory_bytes: u64,
     },
@@ -159,17 +159,17 @@ pub enum Event {
         hops: u8,
     },
     /// A connection with another node, or with a stranger, was ended because of what it has shown or sent.
-    LinkRefused {
+    LinkRejected {
         peer: Option<SocketAddr>,
         fault: String,
     },
     /// This validator was sent a whole system.
-    CopyFetched {
+    ReplicaFetched {
         session: SessionId,
         version: SystemVersion,
     },
     /// A copy has had every update up to this version, and is not the owner's system.
-    CopyDiffers {
+    ReplicaMismatch {
         session: SessionId,
         version: SystemVersion,
     },
@@ -185,7 +185,7 @@ pub enum Event {
         quorum: usize,
     },
     /// A node says that it is a validator, and its signature does not fit the list of this one.
-    ValidatorUnproven {
+    ValidatorUnverified {
         peer: SocketAddr,
     },
     /// This validator cannot write down what it would sign.
@@ -203,38 +203,38 @@ impl Event {
     pub fn session(&self) -> Option<SessionId> {
         match self {
             Self::SessionOpened { session, .. }
-            | Self::ListenerJoined { session, .. }
+            | Self::SubscriberJoined { session, .. }
             | Self::Relayed { session, .. }
-            | Self::CopyFetched { session, .. }
-            | Self::CopyDiffers { session, .. }
+            | Self::ReplicaFetched { session, .. }
+            | Self::ReplicaMismatch { session, .. }
             | Self::QuorumMissed { session, .. }
             | Self::ValidatorsMissing { session }
             | Self::Contradicted { session, .. }
-            | Self::ListenerLeft { session, .. }
+            | Self::SubscriberLeft { session, .. }
             | Self::QuantumStarted { session, .. }
             | Self::QuantumDone { session, .. }
             | Self::QuantumFailed { session, .. }
-            | Self::SetUpStarted { session, .. }
-            | Self::SetUpDone { session, .. }
-            | Self::SetUpFailed { session, .. }
+            | Self::SetupStarted { session, .. }
+            | Self::SetupDone { session, .. }
+            | Self::SetupFailed { session, .. }
             | Self::Prepared { session, .. }
             | Self::MethodSwitched { session, .. }
-            | Self::DriftFound { session, .. }
+            | Self::DriftDetected { session, .. }
             | Self::Corrected { session, .. }
             | Self::CostsAccepted { session, .. }
             | Self::FramesConflated { session, .. }
             | Self::HeartbeatSent { session }
             | Self::SessionRestored { session, .. }
             | Self::RestoreFailed { session, .. }
-            | Self::NoLongerKept { session, .. }
+            | Self::DurabilityLost { session, .. }
             | Self::SessionEnded { session, .. }
-            | Self::SessionParked { session, .. }
+            | Self::SessionEvicted { session, .. }
             | Self::SessionRemoved { session, .. } => Some(*session),
-            Self::SessionRefused { .. }
+            Self::SessionRejected { .. }
             | Self::DrainStarted { .. }
-            | Self::LinkRefused { .. }
+            | Self::LinkRejected { .. }
             | Self::LedgerFailed { .. }
-            | Self::ValidatorUnproven { .. }
+            | Self::ValidatorUnverified { .. }
             | Self::PeerFound { .. }
             | Self::PeerLost { .. } => None,
         }
@@ -253,13 +253,13 @@ pub struct StateReached {
 
 /// Why a listener is no longer served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ListenerLeft {
+pub enum SubscriberLeft {
     /// It got its end frame.
-    Served,
+    Completed,
     /// It closed the connection before the end.
-    WentAway,
+    Disconnected,
     /// It is at another node, which has lost its link or has drained. It may come back.
-    CutOff,
+    Aborted,
     /// It took nothing for longer than the stall limit.
     Stalled,
 }
@@ -271,7 +271,7 @@ pub enum SessionRemoved {
     /// Ended long enough ago.
     Expired,
     /// Made room for a newer one.
-    Evicted,
+    Purged,
 }
 
 impl fmt::Display for Event {
@@ -280,12 +280,12 @@ impl fmt::Display for Event {
             Self::SessionOpened { session, unknowns, nonzeros, method } => {
                 write!(f, "session_opened {session} n={unknowns} nnz={nonzeros} {method}")
             }
-            Self::SessionRefused { reason } => write!(f, "session_refused {reason}"),
-            Self::ListenerJoined { session, subscription } => {
-                write!(f, "listener_joined {session} #{}", subscription.0)
+            Self::SessionRejected { reason } => write!(f, "session_rejected {reason}"),
+            Self::SubscriberJoined { session, subscription } => {
+                write!(f, "subscriber_joined {session} #{}", subscription.0)
             }
-            Self::ListenerLeft { session, subscription, cause } => {
-                write!(f, "listener_left {session} #{} {cause:?}", subscription.0)
+            Self::SubscriberLeft { session, subscription, cause } => {
+                write!(f, "subscriber_left {session} #{} {cause:?}", subscription.0)
             }
             Self::QuantumStarted { session, worker, waited } => {
                 write!(f, "quantum_started {session} {worker} waited {waited:?}")
@@ -297,14 +297,14 @@ impl fmt::Display for Event {
             Self::QuantumFailed { session, worker, message } => {
                 write!(f, "quantum_failed {session} {worker} {message}")
             }
-            Self::SetUpStarted { session, worker, engine, waited } => {
-                write!(f, "set_up_started {session} {worker} {engine} waited {waited:?}")
+            Self::SetupStarted { session, worker, engine, waited } => {
+                write!(f, "setup_started {session} {worker} {engine} waited {waited:?}")
             }
-            Self::SetUpDone { session, worker, engine, took } => {
-                write!(f, "set_up_done {session} {worker} {engine} took {took:?}")
+            Self::SetupDone { session, worker, engine, took } => {
+                write!(f, "setup_done {session} {worker} {engine} took {took:?}")
             }
-            Self::SetUpFailed { session, worker, engine, message } => {
-                write!(f, "set_up_failed {session} {worker} {engine} {message}")
+            Self::SetupFailed { session, worker, engine, message } => {
+                write!(f, "setup_failed {session} {worker} {engine} {message}")
             }
             Self::Prepared { session, description, took } => {
                 write!(f, "prepared {session} {description} took {took:?}")
@@ -312,8 +312,8 @@ impl fmt::Display for Event {
             Self::MethodSwitched { session, from, to } => {
                 write!(f, "method_switched {session} {from} to {to}")
             }
-            Self::DriftFound { session, kind, severity } => {
-                write!(f, "drift_found {session} {} of {severity:.3}", kind.as_str())
+            Self::DriftDetected { session, kind, severity } => {
+                write!(f, "drift_detected {session} {} of {severity:.3}", kind.as_str())
             }
             Self::Corrected { session, correction } => {
                 write!(f, "corrected {session} {}", correction.as_str())
@@ -324,18 +324,18 @@ impl fmt::Display for Event {
             Self::FramesConflated { session, subscription, count } => {
                 write!(f, "frames_conflated {session} #{} {count}", subscription.0)
             }
-            Self::SessionRestored { session, kept_version, life } => {
+            Self::SessionRestored { session, durable_version, life } => {
                 write!(
                     f,
                     "session_restored {session} at version {} for the {life}. time",
-                    kept_version.0
+                    durable_version.0
                 )
             }
             Self::RestoreFailed { session, fault } => {
                 write!(f, "restore_failed {session} {fault}")
             }
-            Self::NoLongerKept { session, fault } => {
-                write!(f, "no_longer_kept {session} {fault}")
+            Self::DurabilityLost { session, fault } => {
+                write!(f, "durability_lost {session} {fault}")
             }
             Self::HeartbeatSent { session } => write!(f, "heartbeat_sent {session}"),
             Self::SessionEnded { session, reason, iteration, residual_norm } => {
@@ -345,24 +345,24 @@ impl fmt::Display for Event {
                     None => Ok(()),
                 }
             }
-            Self::SessionParked { session, memory_bytes } => {
-                write!(f, "session_parked {session} {memory_bytes} bytes")
+            Self::SessionEvicted { session, memory_bytes } => {
+                write!(f, "session_evicted {session} {memory_bytes} bytes")
             }
             Self::SessionRemoved { session, cause } => {
                 write!(f, "session_removed {session} {cause:?}")
             }
             Self::Relayed { hops, .. } => write!(f, "relayed hops {hops}"),
-            Self::LinkRefused { peer: Some(peer), fault } => {
-                write!(f, "link_refused {peer}: {fault}")
+            Self::LinkRejected { peer: Some(peer), fault } => {
+                write!(f, "link_rejected {peer}: {fault}")
             }
-            Self::LinkRefused { peer: None, fault } => {
-                write!(f, "link_refused a stranger: {fault}")
+            Self::LinkRejected { peer: None, fault } => {
+                write!(f, "link_rejected a stranger: {fault}")
             }
-            Self::CopyFetched { session, version } => {
-                write!(f, "copy_fetched {session} at version {}", version.0)
+            Self::ReplicaFetched { session, version } => {
+                write!(f, "replica_fetched {session} at version {}", version.0)
             }
-            Self::CopyDiffers { session, version } => {
-                write!(f, "copy_differs {session} at version {}", version.0)
+            Self::ReplicaMismatch { session, version } => {
+                write!(f, "replica_mismatch {session} at version {}", version.0)
             }
             Self::Contradicted { session, validator } => {
                 write!(f, "contradicted {session} {validator}")
@@ -370,8 +370,8 @@ impl fmt::Display for Event {
             Self::QuorumMissed { session, signed, quorum } => {
                 write!(f, "quorum_missed {session}: {signed} have signed, it takes {quorum}")
             }
-            Self::ValidatorUnproven { peer } => {
-                write!(f, "validator_unproven {peer}: it has another list of validators")
+            Self::ValidatorUnverified { peer } => {
+                write!(f, "validator_unverified {peer}: it has another list of validators")
             }
             Self::ValidatorsMissing { session } => {
                 write!(f, "validators_missing {session}: nothing is certified without --validators")

@@ -30,7 +30,7 @@ pub struct RecordedLine {
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Note {
     /// The first line.
-    RecordingBegun {
+    RecordingStarted {
         weir: String,
         wall: String,
     },
@@ -56,10 +56,10 @@ pub enum Note {
         worker: String,
         message: String,
     },
-    SetUpStarted {
+    SetupStarted {
         session: SessionId,
     },
-    SetUpDone {
+    SetupDone {
         session: SessionId,
     },
     CostsAccepted {
@@ -99,9 +99,9 @@ impl Note {
                 worker: worker.to_string(),
                 message: message.clone(),
             },
-            Event::SetUpStarted { session, .. } => Self::SetUpStarted { session: *session },
-            Event::SetUpDone { session, .. } | Event::SetUpFailed { session, .. } => {
-                Self::SetUpDone { session: *session }
+            Event::SetupStarted { session, .. } => Self::SetupStarted { session: *session },
+            Event::SetupDone { session, .. } | Event::SetupFailed { session, .. } => {
+                Self::SetupDone { session: *session }
             }
             Event::CostsAccepted { session, system_version, waited, .. } => Self::CostsAccepted {
                 session: *session,
@@ -144,7 +144,7 @@ impl Recording {
         let mut new = Self { file: BufWriter::new(File::create(path)?), bytes_left: BYTES_MAX };
         let weir = env!("CARGO_PKG_VERSION").to_owned();
         let wall = serde_json::to_value(wall)?.as_str().unwrap_or_default().to_owned();
-        let note = Note::RecordingBegun { weir, wall };
+        let note = Note::RecordingStarted { weir, wall };
         new.write_line(&RecordedLine { at_ns: 0, note })?;
         new.flush()?;
         Ok(new)
@@ -194,7 +194,7 @@ mod tests {
         Recording::create(&path, Timestamp::default()).unwrap();
         let old = std::fs::read_to_string(folder.path().join("a.ndjson.old")).unwrap();
         assert_eq!(old, "earlier");
-        assert!(std::fs::read_to_string(&path).unwrap().contains("recording_begun"));
+        assert!(std::fs::read_to_string(&path).unwrap().contains("recording_started"));
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
         let text = std::fs::read_to_string(path).unwrap();
         let lines: Vec<RecordedLine> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-        assert!(matches!(lines[0].note, Note::RecordingBegun { .. }));
+        assert!(matches!(lines[0].note, Note::RecordingStarted { .. }));
         assert!(matches!(lines[1].note, Note::QuantumStarted { .. }));
         assert_eq!((lines.len(), &lines[3].note), (4, &Note::RecordingFull));
     }

@@ -65,7 +65,7 @@ pub struct StoreLink {
 pub struct Session {
     id: SessionId,
     environment: Environment,
-    stall_limit: Duration,
+    stall_timeout: Duration,
     links: SessionLinks,
     state: State,
     announcer: Announcer,
@@ -102,7 +102,7 @@ impl Session {
         };
         Self {
             id,
-            stall_limit: config.stall_limit,
+            stall_timeout: config.stall_timeout,
             links,
             state: State::new(seed, circumstances),
             announcer,
@@ -146,7 +146,7 @@ impl Session {
                 let (listener_watch, gone) = (listener.watch(), ctx.address().recipient());
                 let watched =
                     ListenerWatcher { session, subscription, listener: listener_watch, gone };
-                actix_rt::spawn(watched.watch(self.environment.clone(), self.stall_limit));
+                actix_rt::spawn(watched.watch(self.environment.clone(), self.stall_timeout));
                 let gap = match self.announcer.add(subscription, listener, include_solution, from) {
                     Joined::New => None,
                     Joined::Resumed => return None,

@@ -10,7 +10,7 @@ use crate::ids::{SubscriptionId, SystemVersion};
 use crate::policy::correcting::Drift;
 use crate::policy::residuals::Observation;
 use crate::protocol::frame::{EndReason, FrameBody, Gap};
-use crate::runtime::event::{Event, ListenerLeft};
+use crate::runtime::event::{Event, SubscriberLeft};
 use crate::runtime::storage::StorageFault;
 use crate::session::messages::{
     ApplyFeed, AskCertificate, Challenge, CostVerdicts, CostsUnavailable, FromCoordinator, Kept,
@@ -65,7 +65,7 @@ pub enum Input {
     Subscribe(Subscribe),
     /// A listener that came late is there.
     Joined(Newcomer),
-    ListenerGone(SubscriptionId, ListenerLeft),
+    ListenerGone(SubscriptionId, SubscriberLeft),
     Stop {
         reason: EndReason,
         /// Is told when every listener has had the end.

@@ -314,9 +314,9 @@ impl Log {
     pub fn durability(&self) -> Option<SessionDurability> {
         self.store.durability?;
         Some(match self.store.failures {
-            0 if self.is_complete() => SessionDurability::Kept,
+            0 if self.is_complete() => SessionDurability::Durable,
             0 => SessionDurability::Pending,
-            _ => SessionDurability::NotKept,
+            _ => SessionDurability::NotDurable,
         })
     }
 
@@ -414,7 +414,7 @@ impl Log {
             _ if self.store.durability.is_none() => {}
             EndReason::Draining => self.keep_closing(last, now, effects),
             // That was done before, or is another node's now.
-            EndReason::Parked | EndReason::Moved => {}
+            EndReason::Evicted | EndReason::Moved => {}
             _ => effects.push(Effect::Forget),
         }
     }
@@ -449,7 +449,7 @@ impl Log {
                 store.has_session |= is_current;
                 let had_failed = is_current && mem::take(&mut store.failures) > 0;
                 store.is_awaited &= !is_current;
-                self.release(ticket, Persistence::Kept, effects);
+                self.release(ticket, Persistence::Durable, effects);
                 return if had_failed { StoreNews::IsBack } else { StoreNews::None };
             }
             Err(StorageFault::Replaced) => {
@@ -467,7 +467,7 @@ impl Log {
         if !is_current {
             // Whoever waits waits for the base.
             if !is_shared {
-                self.release(ticket, Persistence::NotKept, effects);
+                self.release(ticket, Persistence::NotDurable, effects);
             }
             return StoreNews::None;
         }
@@ -480,7 +480,7 @@ impl Log {
             true => self.release_unsettled(PATIENCE, now, effects),
             false => {
                 let sent = store.sent;
-                self.release(sent, Persistence::NotKept, effects);
+                self.release(sent, Persistence::NotDurable, effects);
             }
         }
         StoreNews::Failed(fault)
@@ -533,12 +533,12 @@ impl Store {
             _ if !verdicts.iter().any(is_accepted) && self.cursors <= self.done => Ok(None),
             // The next ticket will be that of the whole session.
             _ if self.base.is_none() && self.is_awaited => Err(self.sent + 1),
-            _ if self.base.is_none() => Ok(Some(Persistence::NotKept)),
-            _ if self.done == self.sent => Ok(Some(Persistence::Kept)),
+            _ if self.base.is_none() => Ok(Some(Persistence::NotDurable)),
+            _ if self.done == self.sent => Ok(Some(Persistence::Durable)),
             Durability::Interval(within)
                 if self.unkept_edits <= UNKEPT_EDITS_MAX && self.is_prompt(within, now) =>
             {
-                Ok(Some(Persistence::KeptWithin(within)))
+                Ok(Some(Persistence::DurableWithin(within)))
             }
             Durability::Interval(_) | Durability::Sync => Err(self.sent),
         }

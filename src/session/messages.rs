@@ -28,7 +28,7 @@ use crate::protocol::status::SessionStatus;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
-use crate::runtime::event::ListenerLeft;
+use crate::runtime::event::SubscriberLeft;
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{NodeAddress, StorageFault};
@@ -48,7 +48,7 @@ pub struct Restored {
     /// The number of its life, the first restored one being 1.
     pub life: u64,
     /// The version of its system, as it was counted before.
-    pub kept_version: SystemVersion,
+    pub durable_version: SystemVersion,
     pub epochs: EpochHistory,
     pub accepted: AcceptedUpdates,
     pub reports: Reports,
@@ -570,5 +570,5 @@ pub struct SetUpDone {
 #[rtype(result = "()")]
 pub struct ListenerGone {
     pub subscription: SubscriptionId,
-    pub cause: ListenerLeft,
+    pub cause: SubscriberLeft,
 }

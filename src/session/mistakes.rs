@@ -102,7 +102,7 @@ fn see_wrong(answer: &mut Answer, mistake: Mistake) {
     match mistake {
         Mistake::OverlooksAlterations => verdict.faults = Faults::default(),
         Mistake::ComparesWithTheFirst if system_version.0 > 0 => {
-            verdict.faults = Faults { altered: 1, first_row: Some(0), ..verdict.faults };
+            verdict.faults = Faults { corrupted: 1, first_row: Some(0), ..verdict.faults };
         }
         _ => {}
     }

@@ -77,8 +77,8 @@ pub fn restore(
         false => replay(system, updates.iter().map(|update| &update.delta))
             .map_err(|fault| RestoreFault::System(fault.to_string()))?,
     };
-    let kept_version = updates.last().map_or(version, |update| update.version);
-    epochs.begin(kept.life, kept_version);
+    let durable_version = updates.last().map_or(version, |update| update.version);
+    epochs.begin(kept.life, durable_version);
     for UpdateRecord { source, version, delta, report } in updates {
         if let Some(report) = report {
             reports.record(&report, version);
@@ -106,7 +106,7 @@ pub fn restore(
         session,
         tenant,
         life: kept.life,
-        kept_version,
+        durable_version,
         epochs,
         accepted,
         reports,

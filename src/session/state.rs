@@ -192,7 +192,7 @@ impl State {
         let mut solver = *solver;
         let unwanted = CancelToken::new();
         solver.set_cancel_token(unwanted.clone());
-        let solve = Solve::new(solver, stream.x_partial_max, stream.update_every);
+        let solve = Solve::new(solver, stream.max_x_partial_entries, stream.update_every);
         let mut solve = if stream.verification_enabled { solve.checked() } else { solve };
         let (age, is_attached, opened_at) = match &restored {
             Some(restored) => (restored.age, restored.is_attached, restored.opened_at),
@@ -288,7 +288,7 @@ impl State {
             Input::Elapsed(Alarm::Limit) => self.end_soon(self.duration_limit().1),
             Input::Elapsed(Alarm::Heartbeat) => self.beat(),
             Input::Elapsed(Alarm::Idleness) => self.judge_idleness(),
-            Input::Elapsed(Alarm::Linger) => self.end_soon(EndReason::ListenerGone),
+            Input::Elapsed(Alarm::Linger) => self.end_soon(EndReason::SubscriberDisconnected),
             Input::Elapsed(Alarm::StoreRetry) => self.retry_store(),
         }
         std::mem::take(&mut self.effects)

@@ -9,7 +9,7 @@ use futures_util::future::{Either, select};
 
 use crate::ids::{SessionId, SubscriptionId};
 use crate::runtime::environment::Environment;
-use crate::runtime::event::{Event, ListenerLeft};
+use crate::runtime::event::{Event, SubscriberLeft};
 use crate::session::messages::ListenerGone;
 use crate::stream::frame_channel::ListenerWatch;
 
@@ -23,44 +23,44 @@ pub struct ListenerWatcher {
 
 impl ListenerWatcher {
     /// Resolves when there is nothing left to watch and the session knows it.
-    pub async fn watch(self, environment: Environment, stall_limit: Duration) {
+    pub async fn watch(self, environment: Environment, stall_timeout: Duration) {
         let Self { session, subscription, listener, gone } = self;
         let recorder = &environment.recorder;
-        recorder.record(Event::ListenerJoined { session, subscription });
-        let cause = until_it_has_gone(&listener, &environment, stall_limit).await;
+        recorder.record(Event::SubscriberJoined { session, subscription });
+        let cause = until_it_has_gone(&listener, &environment, stall_timeout).await;
         let count = listener.conflated();
         if count > 0 {
             recorder.record(Event::FramesConflated { session, subscription, count });
         }
-        recorder.record(Event::ListenerLeft { session, subscription, cause });
+        recorder.record(Event::SubscriberLeft { session, subscription, cause });
         gone.do_send(ListenerGone { subscription, cause });
     }
 }
 
-/// Resolves when a listener has left, or has taken nothing for `stall_limit`; it is cut off then.
+/// Resolves when a listener has left, or has taken nothing for `stall_timeout`; it is cut off then.
 pub async fn until_it_has_gone(
     listener: &ListenerWatch,
     environment: &Environment,
-    stall_limit: Duration,
-) -> ListenerLeft {
+    stall_timeout: Duration,
+) -> SubscriberLeft {
     let clock = &environment.clock;
     let (mut seen_taken, mut last_progress) = (0, clock.now());
     let mut leaving = pin!(listener.has_left());
     loop {
         // Four looks per limit, so that a listener is ended at most a quarter late.
-        let next_look = pin!(clock.sleep(stall_limit / 4));
+        let next_look = pin!(clock.sleep(stall_timeout / 4));
         match select(leaving.as_mut(), next_look).await {
-            Either::Left((true, _)) => return ListenerLeft::Served,
-            Either::Left((false, _)) if listener.is_cut_off() => return ListenerLeft::CutOff,
-            Either::Left((false, _)) => return ListenerLeft::WentAway,
+            Either::Left((true, _)) => return SubscriberLeft::Completed,
+            Either::Left((false, _)) if listener.is_cut_off() => return SubscriberLeft::Aborted,
+            Either::Left((false, _)) => return SubscriberLeft::Disconnected,
             Either::Right(((), _)) => {}
         }
         let (now, taken) = (clock.now(), listener.taken());
         if listener.is_idle() || taken != seen_taken {
             (seen_taken, last_progress) = (taken, now);
-        } else if now.since(last_progress) >= stall_limit {
+        } else if now.since(last_progress) >= stall_timeout {
             listener.cut();
-            return ListenerLeft::Stalled;
+            return SubscriberLeft::Stalled;
         }
     }
 }

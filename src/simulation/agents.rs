@@ -57,7 +57,7 @@ impl Agents {
         (0..ROWS.min(self.order)).for_each(|row| cleared.edit_rhs(row, Change::Set(0.0), None));
         self.known.change(&cleared);
         let mut honest: Vec<Option<Counted>> = (0..plan.honest).map(|_| None).collect();
-        let mut turns: Vec<u8> = (0..plan.honest + plan.liars).collect();
+        let mut turns: Vec<u8> = (0..plan.honest + plan.byzantine).collect();
         for round in 1..=plan.rounds {
             turns.shuffle(&mut self.draws);
             let truth = self.draws.random_range(-1.0..1.0);
@@ -116,7 +116,7 @@ impl Agents {
                     | CostVerdict::Duplicate { system_version },
                 ) => {
                     note(&format!("report counts from version {}", system_version.0));
-                    let is_kept = standing == Some(Persistence::Kept);
+                    let is_kept = standing == Some(Persistence::Durable);
                     return Some(Counted { costs: report.costs, version: system_version, is_kept });
                 }
                 Some(CostVerdict::Report(ReportRefusal::Stranger { .. })) => {

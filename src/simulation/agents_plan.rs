@@ -13,7 +13,7 @@ use crate::simulation::duration::ScenarioDuration;
 pub struct AgentsPlan {
     pub honest: u8,
     /// They send false reports with full confidence. In each round they agree on a direction.
-    pub liars: u8,
+    pub byzantine: u8,
     /// The session's `cost_aggregation`.
     pub aggregation: String,
     /// Each agent reports once in a round.
@@ -29,7 +29,7 @@ impl AgentsPlan {
             () if self.honest == 0 || self.rounds == 0 => {
                 Some("at least one honest agent and one round")
             }
-            () if usize::from(self.honest.saturating_add(self.liars)) > AGENTS_MAX => {
+            () if usize::from(self.honest.saturating_add(self.byzantine)) > AGENTS_MAX => {
                 Some("at most 64 members")
             }
             () if self.aggregation().is_none() => Some("an `aggregation` such as `median`"),

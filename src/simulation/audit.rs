@@ -144,14 +144,14 @@ impl Audit {
         for line in story.all() {
             let Line::Event(Record { node, event, .. }) = line else { continue };
             match event {
-                Event::SessionRestored { session, kept_version, life } => {
+                Event::SessionRestored { session, durable_version, life } => {
                     seen.accounts
                         .entry(*session)
-                        .and_modify(|it| it.1.restore(*life, *kept_version));
+                        .and_modify(|it| it.1.restore(*life, *durable_version));
                 }
-                Event::CopyDiffers { session, .. } | Event::Contradicted { session, .. }
+                Event::ReplicaMismatch { session, .. } | Event::Contradicted { session, .. }
                     if story.has_repeated_a_life(*session) => {}
-                Event::CopyDiffers { session, version } => {
+                Event::ReplicaMismatch { session, version } => {
                     let detail = (!seen.has_made_up((*session, *version)))
                         .then(|| "its copy is not the owner's system".to_owned());
                     note(ReplicasAreEqual, &node.to_string(), Some(*version), detail);

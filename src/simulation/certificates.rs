@@ -97,7 +97,7 @@ impl CertificateAsker {
         let answer =
             self.machines.ask(&process, process.node.certify(self.session, request)).await?;
         let told = answer.inspect_err(|error| self.note(format!("{which}: {error}"))).ok()?;
-        let said: Vec<_> = told.witnesses.iter().map(|witness| witness.said).collect();
+        let said: Vec<_> = told.validators.iter().map(|witness| witness.outcome).collect();
         let Some(certificate) = told.certificate else {
             self.note(format!("{which}: none, {said:?}"));
             return None;

@@ -188,9 +188,9 @@ impl Chronicle {
                 let what = format!("failed: {message}");
                 self.tell(at, Party::Worker(worker.clone()), Party::Session(*session), what);
             }
-            Note::SetUpStarted { session } => self.begin(*session, "set-up", at),
-            Note::SetUpDone { session } => self.end(*session, "set-up", at),
-            Note::CostsAccepted { .. } | Note::RecordingBegun { .. } | Note::RecordingFull => {}
+            Note::SetupStarted { session } => self.begin(*session, "set-up", at),
+            Note::SetupDone { session } => self.end(*session, "set-up", at),
+            Note::CostsAccepted { .. } | Note::RecordingStarted { .. } | Note::RecordingFull => {}
         }
     }
 

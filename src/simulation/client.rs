@@ -102,7 +102,7 @@ impl Client {
         match self.machines.ask(&process, opening).await {
             None => self.lose("the connection breaks while it opens a session").await,
             Some(Err(NodeError::Refused(OpenRefused::Draining) | NodeError::Stopped))
-                if self.plan.client.returns_after.is_some() =>
+                if self.plan.client.reconnects_after.is_some() =>
             {
                 self.await_end_of(&process).await;
                 self.lose("finds the node being stopped").await
@@ -130,21 +130,22 @@ impl Client {
         known: KnownSystem,
         order: usize,
     ) -> Visit {
-        let ClientPlan { listens_at, sends_to, balanced, .. } = self.plan.client;
-        if balanced {
+        let ClientPlan { subscriber_node, sender_node, load_balanced, .. } = self.plan.client;
+        if load_balanced {
             self.machines = self.machines.balanced(ChaCha8Rng::from_rng(&mut self.draws));
         }
-        if let Some(node) = listens_at {
+        if let Some(node) = subscriber_node {
             self.machines = self.machines.beginning_at(node);
         }
-        if balanced || listens_at.is_some() {
+        if load_balanced || subscriber_node.is_some() {
             drop(frames);
             (process, frames) = match self.come_back(session, 1).await {
                 Ok(moved) => moved,
                 Err(visit) => return visit,
             };
         }
-        let machines = sends_to.map_or(self.machines.clone(), |to| self.machines.beginning_at(to));
+        let machines =
+            sender_node.map_or(self.machines.clone(), |to| self.machines.beginning_at(to));
         if let Some(plan) = self.plan.agents.clone() {
             let agents = Agents {
                 who: self.who.clone(),
@@ -172,7 +173,7 @@ impl Client {
             machines,
             session,
             order,
-            returns_after: self.plan.client.returns_after.map(|after| after.0),
+            reconnects_after: self.plan.client.reconnects_after.map(|after| after.0),
             first: known.clone(),
             known: known.clone(),
             sent: vec![],
@@ -197,7 +198,7 @@ impl Client {
             sending.await;
             concluded.notify_one();
         };
-        let comes_back = self.plan.client.returns_after.is_some();
+        let comes_back = self.plan.client.reconnects_after.is_some();
         let listening =
             self.listen(process, session, frames, known, comes_back.then_some(&concluded));
         join(listening, sending).await.0
@@ -247,7 +248,7 @@ impl Client {
             match reading {
                 Reading::Done | Reading::Concluded => return Visit::Served,
                 Reading::Broken | Reading::Drained if self.is_deleting => return Visit::Served,
-                Reading::Broken if self.plan.client.returns_after.is_none() => {
+                Reading::Broken if self.plan.client.reconnects_after.is_none() => {
                     self.note("stream closed without an end");
                     return Visit::Unserved;
                 }
@@ -269,7 +270,7 @@ impl Client {
     fn delete(&mut self, process: Process, session: SessionId) {
         self.is_deleting = true;
         let (machine, clock) = (self.machines.of(&process).clone(), self.clock.clone());
-        let pause = self.plan.client.returns_after.unwrap_or_default().0;
+        let pause = self.plan.client.reconnects_after.unwrap_or_default().0;
         actix_rt::spawn(async move {
             while let Some(Err(error)) = machine.ask(&process, process.node.delete(session)).await
                 && !matches!(error, NodeError::UnknownSession(_))
@@ -284,7 +285,7 @@ impl Client {
         session: SessionId,
         from: u64,
     ) -> Result<(Process, FrameReceiver), Visit> {
-        let pause = self.plan.client.returns_after.expect("only who comes back comes here").0;
+        let pause = self.plan.client.reconnects_after.expect("only who comes back comes here").0;
         loop {
             self.clock.sleep(pause).await;
             self.travel().await;
@@ -361,11 +362,11 @@ impl Client {
                 self.judge_end(process, session, end);
             }
             match end {
-                Some(EndReason::Draining) if self.plan.client.returns_after.is_some() => {
+                Some(EndReason::Draining) if self.plan.client.reconnects_after.is_some() => {
                     return Reading::Drained;
                 }
-                Some(EndReason::Parked | EndReason::Moved | EndReason::Lost)
-                    if self.plan.client.returns_after.is_some() =>
+                Some(EndReason::Evicted | EndReason::Moved | EndReason::Lost)
+                    if self.plan.client.reconnects_after.is_some() =>
                 {
                     return Reading::Broken;
                 }
@@ -376,7 +377,7 @@ impl Client {
                 }
                 None => {}
             }
-            let leaves = self.plan.client.returns_after.is_none();
+            let leaves = self.plan.client.reconnects_after.is_none();
             let is_last = |frame| leaves && self.plan.is_last_state(frame);
             if batch.frames().any(|frame| is_last(frame)) {
                 self.judge_notice(&batch);
@@ -415,7 +416,7 @@ impl Client {
         concluded: Option<&tokio::sync::Notify>,
     ) -> Next {
         let leaving = async {
-            match (self.plan.client.leaves_at, concluded) {
+            match (self.plan.client.disconnects_at, concluded) {
                 (Some(at), _) => {
                     let now = self.clock.now().since(Default::default());
                     self.clock.sleep(at.0.saturating_sub(now)).await;
@@ -446,7 +447,7 @@ impl Client {
 
     async fn lose(&mut self, what: &str) -> Visit {
         self.note(what);
-        match self.plan.client.returns_after {
+        match self.plan.client.reconnects_after {
             Some(pause) => {
                 self.clock.sleep(pause.0).await;
                 Visit::Lost

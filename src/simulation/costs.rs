@@ -41,7 +41,7 @@ pub struct CostSender {
     /// n.
     pub order: usize,
     /// When it tries again after its connection broke, if it does.
-    pub returns_after: Option<Duration>,
+    pub reconnects_after: Option<Duration>,
     /// The system as it was opened.
     pub first: KnownSystem,
     /// The same with all updates that were sent.
@@ -85,7 +85,7 @@ impl CostSender {
     /// Sends the planned updates, each when the one before it was answered. One that comes back sees to it that
     /// all of them count in the end.
     pub async fn send(mut self, plan: CostsPlan) {
-        let plan = if plan.drawn { plan.draw(&mut self.draws) } else { plan };
+        let plan = if plan.randomized { plan.draw(&mut self.draws) } else { plan };
         let now = self.clock.now().since(Default::default());
         self.clock.sleep(plan.starts_at.0.saturating_sub(now)).await;
         for at in 0..plan.updates as usize {
@@ -97,16 +97,18 @@ impl CostSender {
             self.sent.push(Sent { delta, confirmed_in: None, is_kept: false });
             match self.deliver(at).await {
                 Ok(()) => {}
-                Err(Unanswered::Gone) if self.returns_after.is_some() => return self.note_gone(),
+                Err(Unanswered::Gone) if self.reconnects_after.is_some() => {
+                    return self.note_gone();
+                }
                 Err(Unanswered::Gone) => self.note(at, "not taken: the session is gone"),
                 Err(Unanswered::Refused(why)) => self.note(at, &why),
             }
             self.certificates.iter().for_each(|asker| asker.ask_after(at));
             let is_nth = |every: u32| every > 0 && (at + 1).is_multiple_of(every as usize);
-            if is_nth(plan.contradicted_every) {
+            if is_nth(plan.stale_every) {
                 self.contradict().await;
             }
-            if is_nth(plan.unnamed_every) {
+            if is_nth(plan.unkeyed_every) {
                 self.clock.sleep(plan.every.0).await;
                 let answer = self.send_once("unnamed update", self.unnamed.next()).await;
                 self.unnamed.note(answer.as_ref());
@@ -115,7 +117,7 @@ impl CostSender {
                 self.clock.sleep(plan.every.0).await;
             }
         }
-        if self.returns_after.is_some() {
+        if self.reconnects_after.is_some() {
             self.conclude().await;
         }
         if let Some(asker) = &self.certificates {
@@ -157,12 +159,12 @@ impl CostSender {
             let process = self.machines.process().await;
             match self.offer(at, &process).await {
                 Some(answer) => return answer,
-                None if self.returns_after.is_none() => {
+                None if self.reconnects_after.is_none() => {
                     return Err(Unanswered::Refused("not answered: the connection broke".into()));
                 }
                 None => {
                     self.note(at, "not answered");
-                    self.clock.sleep(self.returns_after.unwrap_or_default()).await;
+                    self.clock.sleep(self.reconnects_after.unwrap_or_default()).await;
                 }
             }
         }
@@ -196,7 +198,7 @@ impl CostSender {
                 return None;
             }
             Err(CostsUnavailable::Ended | CostsUnavailable::Draining)
-                if self.returns_after.is_some() =>
+                if self.reconnects_after.is_some() =>
             {
                 let stopping = Box::pin(self.machines.of(process).death_of(process));
                 return match select(stopping, Box::pin(self.clock.sleep(STOPPING))).await {
@@ -213,7 +215,7 @@ impl CostSender {
                 | CostsUnavailable::Unsettled
                 | CostsUnavailable::Unreachable(_)
                 | CostsUnavailable::TooManyPending { .. },
-            ) if self.returns_after.is_some() => return None,
+            ) if self.reconnects_after.is_some() => return None,
             Err(refusal) => {
                 return Some(Err(Unanswered::Refused(format!("not taken: {refusal}"))));
             }
@@ -255,7 +257,7 @@ impl CostSender {
             CostVerdict::Accepted { system_version } => Some(*system_version),
             _ => None,
         });
-        let Some(version) = accepted.filter(|_| told.standing == Some(Persistence::Kept)) else {
+        let Some(version) = accepted.filter(|_| told.standing == Some(Persistence::Durable)) else {
             return;
         };
         let life = life_of(version.0);
@@ -290,7 +292,7 @@ impl CostSender {
         let counts = told.verdicts.iter().all(|verdict| {
             matches!(verdict, CostVerdict::Accepted { .. } | CostVerdict::Duplicate { .. })
         });
-        self.sent[at].is_kept = counts && told.standing == Some(Persistence::Kept);
+        self.sent[at].is_kept = counts && told.standing == Some(Persistence::Durable);
         if let Some(asker) = &self.certificates
             && let [
                 CostVerdict::Accepted { system_version }
@@ -370,7 +372,7 @@ fn describe(verdict: &CostVerdict) -> String {
         }
         CostVerdict::Refused(faults) => match faults.first() {
             Some(fault) => format!("refused: {fault}"),
-            None => "refused".to_owned(),
+            None => "rejected".to_owned(),
         },
         CostVerdict::NameTaken { system_version } => {
             format!("refused: another has had this name since version {}", system_version.0)

@@ -18,12 +18,12 @@ pub struct NodeFault {
     pub node: u16,
     pub at: ScenarioDuration,
     pub kind: FaultKind,
-    /// The other node of a `cut`, a `one_way_cut` or `lost_answers`. Without it, all other nodes are meant.
+    /// The other node of a `cut`, a `one_way_cut` or `lost_replies`. Without it, all other nodes are meant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<u16>,
     /// How long it lasts, where it does.
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
-    pub lasts: ScenarioDuration,
+    pub duration: ScenarioDuration,
 }
 
 fn is_first(node: &u16) -> bool {
@@ -80,41 +80,41 @@ pub enum FaultKind {
     /// Nothing gets from it to its peer. The other direction works.
     OneWayCut,
     /// What its peer sends takes effect, and its answers are lost. Then the connections between them break.
-    LostAnswers,
+    LostReplies,
     /// It reads what other nodes send at 6 kB a second.
     SlowPeer,
     /// As a witness it refutes what is true, and confirms what is false.
     FalseVerdict,
     /// As a witness it votes with a signature that is none.
-    FalseSignature,
+    InvalidSignature,
     /// As a witness it passes off another liar's vote as its own, or else the owner's.
-    StolenVote,
+    ReplayedVote,
     /// As a witness it votes on another system than it was asked about.
-    StrayVote,
+    MismatchedVote,
     /// As a witness it withholds its votes, and keeps its connections.
-    Silence,
+    WithheldVotes,
     /// As an owner it proposes an `x` that does not meet its claim.
     FalseSolution,
     /// As an owner it gives some witnesses another system for the same version.
-    SplitSystems,
+    Equivocation,
     /// As an owner it proposes another system for the version that a witness has signed last, and again after a restart.
-    SecondSystem,
+    DoubleProposal,
     /// It proposes a version of an earlier life to witnesses that have signed in a later one.
-    EarlierLife,
+    StaleEpoch,
 }
 
 impl FaultKind {
     /// What a validator does on purpose.
     pub const LIES: [Self; 9] = [
         Self::FalseVerdict,
-        Self::FalseSignature,
-        Self::StolenVote,
-        Self::StrayVote,
-        Self::Silence,
+        Self::InvalidSignature,
+        Self::ReplayedVote,
+        Self::MismatchedVote,
+        Self::WithheldVotes,
         Self::FalseSolution,
-        Self::SplitSystems,
-        Self::SecondSystem,
-        Self::EarlierLife,
+        Self::Equivocation,
+        Self::DoubleProposal,
+        Self::StaleEpoch,
     ];
 
     /// All other kinds.
@@ -139,7 +139,7 @@ impl FaultKind {
         Self::PowerLoss,
         Self::Cut,
         Self::OneWayCut,
-        Self::LostAnswers,
+        Self::LostReplies,
         Self::SlowPeer,
     ];
 
@@ -175,7 +175,7 @@ impl FaultKind {
 
     /// Whether it befalls the way between two nodes.
     pub fn has_peer(self) -> bool {
-        matches!(self, Self::Cut | Self::OneWayCut | Self::LostAnswers)
+        matches!(self, Self::Cut | Self::OneWayCut | Self::LostReplies)
     }
 
     pub fn as_str(self) -> &'static str {
@@ -200,17 +200,17 @@ impl FaultKind {
             Self::PowerLoss => "power_loss",
             Self::Cut => "cut",
             Self::OneWayCut => "one_way_cut",
-            Self::LostAnswers => "lost_answers",
+            Self::LostReplies => "lost_replies",
             Self::SlowPeer => "slow_peer",
             Self::FalseVerdict => "false_verdict",
-            Self::FalseSignature => "false_signature",
-            Self::StolenVote => "stolen_vote",
-            Self::StrayVote => "stray_vote",
-            Self::Silence => "silence",
+            Self::InvalidSignature => "invalid_signature",
+            Self::ReplayedVote => "replayed_vote",
+            Self::MismatchedVote => "mismatched_vote",
+            Self::WithheldVotes => "withheld_votes",
             Self::FalseSolution => "false_solution",
-            Self::SplitSystems => "split_systems",
-            Self::SecondSystem => "second_system",
-            Self::EarlierLife => "earlier_life",
+            Self::Equivocation => "equivocation",
+            Self::DoubleProposal => "double_proposal",
+            Self::StaleEpoch => "stale_epoch",
         }
     }
 }
@@ -227,11 +227,11 @@ pub const SLOW_COMMIT: Duration = Duration::from_millis(50);
 #[serde(deny_unknown_fields)]
 pub struct DrawnFaults {
     /// Of all kinds together, at least one.
-    pub at_most: u32,
+    pub max_count: u32,
     /// All of them begin by then.
     pub within: ScenarioDuration,
     /// None lasts longer.
-    pub lasts: ScenarioDuration,
+    pub duration: ScenarioDuration,
 }
 
 impl DrawnFaults {
@@ -253,17 +253,17 @@ impl DrawnFaults {
             ScenarioDuration(Duration::from_micros(microseconds))
         };
         let times: Vec<_> =
-            (0..self.at_most).map(|_| (part(self.within), part(self.lasts))).collect();
-        let count = draws.random_range(1..=self.at_most) as usize;
+            (0..self.max_count).map(|_| (part(self.within), part(self.duration))).collect();
+        let count = draws.random_range(1..=self.max_count) as usize;
         let mut faults: Vec<NodeFault> = times
             .into_iter()
             .take(count)
-            .map(|(at, lasts)| {
+            .map(|(at, duration)| {
                 let kind = kinds[draws.random_range(0..kinds.len())];
                 let node = draws.random_range(0..nodes);
                 let has_one_peer = kind.has_peer() && draws.random();
                 let peer = has_one_peer.then(|| (node + draws.random_range(1..nodes)) % nodes);
-                NodeFault { node, at, kind, peer, lasts }
+                NodeFault { node, at, kind, peer, duration }
             })
             .collect();
         faults.sort_by_key(|fault| (fault.at, fault.kind));

@@ -42,11 +42,11 @@ pub fn describe(frame: &Frame) -> String {
         ),
         FrameBody::MethodChanged(changed) => format!("{} to {}", changed.from, changed.to),
         FrameBody::Restored(restored) => {
-            format!("version {} for the {}. time", restored.kept_version.0, restored.restorations)
+            format!("version {} for the {}. time", restored.durable_version.0, restored.epoch)
         }
         FrameBody::Durability(changed) => match &changed.detail {
             Some(detail) => detail.clone(),
-            None => "kept".to_owned(),
+            None => "durable".to_owned(),
         },
         FrameBody::Correction(made) => describe_correction(made),
         FrameBody::ConvergenceSignal(signal) => format!(
@@ -83,7 +83,7 @@ pub fn describe(frame: &Frame) -> String {
 
 fn describe_correction(CorrectionMade { cause, action, effect, .. }: &CorrectionMade) -> String {
     let severity = cause.severity.map_or_else(String::new, |severity| format!(" of {severity:.3}"));
-    let norm = match (effect.believed_residual_norm, effect.residual_norm) {
+    let norm = match (effect.tracked_residual_norm, effect.residual_norm) {
         (Some(believed), Some(norm)) => format!("residual {believed:.2e} to {norm:.2e}, "),
         (None, Some(norm)) => format!("residual {norm:.2e}, "),
         (_, None) => String::new(),

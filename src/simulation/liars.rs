@@ -162,8 +162,16 @@ impl Liar {
 
     /// What it says as a witness.
     fn testify(&self, testimony: Testimony) -> Option<Testimony> {
-        use FaultKind::{FalseSignature, FalseVerdict, Silence, StolenVote, StrayVote};
-        let lie = self.lie_among(&[FalseVerdict, FalseSignature, StolenVote, StrayVote, Silence]);
+        use FaultKind::{
+            FalseVerdict, InvalidSignature, MismatchedVote, ReplayedVote, WithheldVotes,
+        };
+        let lie = self.lie_among(&[
+            FalseVerdict,
+            InvalidSignature,
+            ReplayedVote,
+            MismatchedVote,
+            WithheldVotes,
+        ]);
         let (Some(lie), Testimony::Voted(vote)) = (lie, &testimony) else { return Some(testimony) };
         let Vote { stance, mut statement, mut signed } = (**vote).clone();
         self.note(lie, &statement, &format!("in place of {stance:?}"));
@@ -172,15 +180,15 @@ impl Liar {
                 self.all.vote(self.node, Stance::Refuted, statement)
             }
             FalseVerdict => self.all.vote(self.node, Stance::Confirmed, statement),
-            FalseSignature => {
+            InvalidSignature => {
                 signed.signature.0[0] ^= 1;
                 Vote { stance, statement, signed }
             }
-            StolenVote => match self.all.keys.keys().find(|other| **other != self.node) {
+            ReplayedVote => match self.all.keys.keys().find(|other| **other != self.node) {
                 Some(accomplice) => self.all.vote(*accomplice, stance, statement),
                 None => self.proposed.clone().expect("it was asked by a validator"),
             },
-            StrayVote => {
+            MismatchedVote => {
                 statement.vector_digest.0[0] ^= 1;
                 self.all.vote(self.node, stance, statement)
             }
@@ -191,12 +199,12 @@ impl Liar {
 
     /// What it sends as an owner. The last task stands for the proposal.
     fn propose(&mut self, peer: NodeId, proposal: Arc<Proposal>) -> Vec<Task> {
-        use FaultKind::{FalseSolution, SecondSystem, SplitSystems};
+        use FaultKind::{DoubleProposal, Equivocation, FalseSolution};
         let (statement, audit) = (&proposal.statement, self.all.audit.clone());
         let (session, version) = (statement.session_id, statement.system_version);
         audit.see_solution(&proposal.x);
         let truth = Task::Witness(session, Duty::Check(Arc::clone(&proposal)));
-        let Some(lie) = self.lie_among(&[FalseSolution, SplitSystems, SecondSystem]) else {
+        let Some(lie) = self.lie_among(&[FalseSolution, Equivocation, DoubleProposal]) else {
             return vec![truth];
         };
         let signed = audit.latest_votes(peer).remove(&session);
@@ -208,10 +216,12 @@ impl Liar {
                 (statement, vec![self.check(statement.clone(), x)])
             }
             // Over eight versions, each subset of three witnesses gets the other system.
-            (SplitSystems, _) if version.0 >> (peer.0 % 3) & 1 == 1 => {
+            (Equivocation, _) if version.0 >> (peer.0 % 3) & 1 == 1 => {
                 (statement, self.make_up(statement).into())
             }
-            (SecondSystem, Some(signed)) if self.tried.insert((session, signed.system_version)) => {
+            (DoubleProposal, Some(signed))
+                if self.tried.insert((session, signed.system_version)) =>
+            {
                 (signed, self.make_up(signed).into_iter().chain([truth]).collect())
             }
             _ => return vec![truth],
@@ -223,7 +233,7 @@ impl Liar {
 
     /// Asks for a vote in the life before the latest in which the peer is known to have signed, for each session.
     fn revive_earlier_lives(&mut self, peer: NodeId) -> Vec<Task> {
-        let Some(lie) = self.lie_among(&[FaultKind::EarlierLife]) else { return vec![] };
+        let Some(lie) = self.lie_among(&[FaultKind::StaleEpoch]) else { return vec![] };
         let mut tasks = vec![];
         for (session, signed) in self.all.audit.latest_votes(peer) {
             let earlier =
@@ -269,8 +279,9 @@ impl Liar {
     /// Which of these lies it tells now. Of several, that which has begun last.
     fn lie_among(&self, kinds: &[FaultKind]) -> Option<FaultKind> {
         let now = self.all.clock.now().since(Moment::default());
-        let lasts =
-            |lie: &&NodeFault| now.checked_sub(lie.at.0).is_some_and(|since| since < lie.lasts.0);
+        let lasts = |lie: &&NodeFault| {
+            now.checked_sub(lie.at.0).is_some_and(|since| since < lie.duration.0)
+        };
         let own = self.all.lies.iter().filter(|lie| lie.node == self.node.0);
         own.filter(lasts).map(|lie| lie.kind).rfind(|kind| kinds.contains(kind))
     }

@@ -318,7 +318,7 @@ impl Machine {
         self.0.running.find(|now| (!now.as_ref().is_some_and(is_same)).then_some(())).await;
     }
 
-    /// How much of the time since `asked` nothing has ailed it.
+    /// How much of the time since `is_self` nothing has ailed it.
     pub fn calm_since(&self, asked: Moment) -> Duration {
         self.clock().now().since(asked.max(self.0.is_calm_from.get()))
     }

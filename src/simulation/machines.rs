@@ -96,7 +96,7 @@ impl Machines {
         self.all[usize::from(node.0)].cut_off_since()
     }
 
-    /// How much of the time since `asked` nothing has ailed any of them.
+    /// How much of the time since `is_self` nothing has ailed any of them.
     pub fn calm_since(&self, asked: Moment) -> Duration {
         self.all.iter().map(|machine| machine.calm_since(asked)).min().unwrap_or_default()
     }

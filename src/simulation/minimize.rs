@@ -62,13 +62,13 @@ impl Minimal {
 }
 
 fn tell(fault: &NodeFault) -> String {
-    let NodeFault { node, at, kind, peer, lasts } = fault;
+    let NodeFault { node, at, kind, peer, duration } = fault;
     let kind = kind.as_str().replace('_', " ");
     let kind = if *node == 0 { kind } else { format!("{kind} of node-{node}") };
     let kind = kind + &peer.map_or(String::new(), |peer| format!(" towards node-{peer}"));
-    match lasts.is_zero() {
+    match duration.is_zero() {
         true => format!("{kind} at {at}"),
-        false => format!("{kind} at {at} for {lasts}"),
+        false => format!("{kind} at {at} for {duration}"),
     }
 }
 
@@ -198,11 +198,13 @@ impl Search {
 
     fn shorten_faults(&mut self) -> Result<(), WorldError> {
         for at in 0..self.scenario.faults.len() {
-            let lasts = self.scenario.faults[at].lasts.0;
+            let lasts = self.scenario.faults[at].duration.0;
             for shorter in [Duration::ZERO, lasts / 2] {
                 // Whole tenths of a millisecond are easier to read.
                 let shorter = Duration::from_micros(shorter.as_micros() as u64 / 100 * 100);
-                if self.attempt(|scenario| scenario.faults[at].lasts = ScenarioDuration(shorter))? {
+                if self
+                    .attempt(|scenario| scenario.faults[at].duration = ScenarioDuration(shorter))?
+                {
                     break;
                 }
             }

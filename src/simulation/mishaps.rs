@@ -83,8 +83,8 @@ impl Mishaps for PlannedMishaps {
             self.pending().struck.entry(session).or_insert(now);
         }
         for fault in &due {
-            let FaultPlan { place, row, by, .. } = fault;
-            let what = format!("strikes the {place:?} of row {row} by {by:e}").to_lowercase();
+            let FaultPlan { target, row, delta, .. } = fault;
+            let what = format!("strikes the {target:?} of row {row} by {delta:e}").to_lowercase();
             self.trace.note(now, "memory", what);
         }
         due.into_iter().map(Into::into).collect()

@@ -58,8 +58,8 @@ impl Phases {
                 let activity = self.of(session);
                 (activity.is_out, activity.quanta) = (false, activity.quanta + 1);
             }
-            Event::SetUpStarted { session, .. } => self.of(session).is_setting_up = true,
-            Event::SetUpDone { session, .. } | Event::SetUpFailed { session, .. } => {
+            Event::SetupStarted { session, .. } => self.of(session).is_setting_up = true,
+            Event::SetupDone { session, .. } | Event::SetupFailed { session, .. } => {
                 self.of(session).is_setting_up = false;
             }
             Event::SessionEnded { session, .. } => {

@@ -32,7 +32,7 @@ pub struct Scenario {
     pub nodes: u16,
     /// The seed decides how many nodes there are, from `nodes` up to this.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub nodes_at_most: Option<u16>,
+    pub max_nodes: Option<u16>,
     /// The nodes are validators. Live sessions are `swarm_enabled`, and their clients ask for certificates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub validators: bool,
@@ -49,10 +49,10 @@ pub struct Scenario {
     pub faults: Vec<NodeFault>,
     /// And what else, drawn from the seed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub drawn_faults: Option<DrawnFaults>,
+    pub random_faults: Option<DrawnFaults>,
     /// Lies that are drawn from the seed. The first nodes tell them: as many as are fewer than a third.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub drawn_lies: Option<DrawnFaults>,
+    pub random_byzantine_faults: Option<DrawnFaults>,
     /// What happens in it, or does not. The world lasts until that is known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Vec<Expectation>,
@@ -63,7 +63,7 @@ pub struct Scenario {
 #[serde(deny_unknown_fields)]
 pub struct Expectation {
     /// Who is to do or to see it, as the trace names them: `node-0`, `client/grid`.
-    pub of: String,
+    pub source: String,
     /// How the line begins: `peer_lost node-2`.
     pub event: String,
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
@@ -90,12 +90,12 @@ pub struct NodePlan {
     pub heavy_workers: u16,
     /// What a stored entry costs to touch.
     pub picoseconds_per_nonzero: u64,
-    pub stall_limit: ScenarioDuration,
+    pub stall_timeout: ScenarioDuration,
     pub heartbeat_interval: ScenarioDuration,
     /// How long the solution of an ended session stays readable.
     pub retention: ScenarioDuration,
     /// How long a session may last.
-    pub session_limit: ScenarioDuration,
+    pub max_session_duration: ScenarioDuration,
     /// Bytes that all sessions together may hold.
     pub memory_limit: u64,
     /// Where live sessions are kept; without it they end with their process.
@@ -147,10 +147,10 @@ impl Default for NodePlan {
             workers: 2,
             heavy_workers: 1,
             picoseconds_per_nonzero: 1_500,
-            stall_limit: ScenarioDuration(Duration::from_secs(30)),
+            stall_timeout: ScenarioDuration(Duration::from_secs(30)),
             heartbeat_interval: ScenarioDuration(Duration::from_secs(15)),
             retention: ScenarioDuration(Duration::from_secs(600)),
-            session_limit: ScenarioDuration(Duration::from_secs(3_600)),
+            max_session_duration: ScenarioDuration(Duration::from_secs(3_600)),
             memory_limit: 8 << 30,
             store: None,
         }
@@ -232,11 +232,11 @@ impl Scenario {
         let entropy = Entropy::seeded(seed, NodeId::default());
         let nodes = entropy.stream("nodes").random_range(self.nodes..=self.nodes_max());
         let mut faults = self.faults.clone();
-        if let Some(drawn) = self.drawn_faults {
+        if let Some(drawn) = self.random_faults {
             let possible: Vec<_> = FaultKind::possible(nodes, self.node.store.is_some()).collect();
             faults.extend(drawn.draw(nodes, &possible, &mut entropy.stream("faults")));
         }
-        if let Some(drawn) = self.drawn_lies {
+        if let Some(drawn) = self.random_byzantine_faults {
             faults.extend(drawn.draw(
                 (nodes - 1) / 3,
                 &FaultKind::LIES,
@@ -246,25 +246,25 @@ impl Scenario {
         faults.sort_by_key(|fault| (fault.at, fault.kind));
         Self {
             nodes,
-            nodes_at_most: None,
+            max_nodes: None,
             faults,
-            drawn_faults: None,
-            drawn_lies: None,
+            random_faults: None,
+            random_byzantine_faults: None,
             ..self.clone()
         }
     }
 
     fn nodes_max(&self) -> u16 {
-        self.nodes_at_most.unwrap_or(self.nodes)
+        self.max_nodes.unwrap_or(self.nodes)
     }
 
     /// What may befall the node.
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
         let planned = self.faults.iter().map(|fault| fault.kind);
         let drawn = self
-            .drawn_faults
+            .random_faults
             .map(|_| FaultKind::possible(self.nodes_max(), self.node.store.is_some()));
-        let lies = self.drawn_lies.iter().flat_map(|_| FaultKind::LIES);
+        let lies = self.random_byzantine_faults.iter().flat_map(|_| FaultKind::LIES);
         planned.chain(drawn.into_iter().flatten()).chain(lies).collect()
     }
 
@@ -278,7 +278,7 @@ impl Scenario {
         }
         let last = self.nodes - 1;
         let of_sessions = self.sessions.iter().map(|session| {
-            let other = session.client.listens_at.max(session.client.sends_to);
+            let other = session.client.subscriber_node.max(session.client.sender_node);
             (format!("session `{}`", session.name), session.node.max(other.unwrap_or(0)))
         });
         let of_faults = self.faults.iter().map(|fault| {
@@ -301,10 +301,11 @@ impl Scenario {
         }
         self.faults.iter().try_for_each(|fault| self.check_fault(fault))?;
         self.check_validators()?;
-        for (member, drawn) in
-            [("drawn_faults", self.drawn_faults), ("drawn_lies", self.drawn_lies)]
-        {
-            if let Some(DrawnFaults { at_most: found, .. }) = drawn
+        for (member, drawn) in [
+            ("random_faults", self.random_faults),
+            ("random_byzantine_faults", self.random_byzantine_faults),
+        ] {
+            if let Some(DrawnFaults { max_count: found, .. }) = drawn
                 && !(1..=DRAWN_MAX).contains(&found)
             {
                 return Err(ScenarioError::DrawnFaults { member, found, limit: DRAWN_MAX });
@@ -406,11 +407,11 @@ sessions:
         check(("opens_at", "open_at"), "open_at");
         check(("kind: poisson_2d", "kind: poisson_4d"), "poisson_4d");
         check(("sessions:", "node: { workers: 0 }\nsessions:"), "1 to 64");
-        check(("sessions:", "nodes_at_most: 0\nsessions:"), "nodes_at_most must be 1 to 16");
+        check(("sessions:", "max_nodes: 0\nsessions:"), "max_nodes must be 1 to 16");
         check(("sessions:", "faults: [{ at: 1 s, kind: cut }]\nsessions:"), "several nodes");
         check(("sessions:", "faults: [{ at: 1 s, kind: crash, peer: 0 }]\nsessions:"), "`peer`");
-        check(("opens_at: 1 ms", "listens_at: 1"), "names node 1");
-        check(("opens_at: 1 ms", "balanced: true"), "returns_after");
+        check(("opens_at: 1 ms", "subscriber_node: 1"), "names node 1");
+        check(("opens_at: 1 ms", "load_balanced: true"), "reconnects_after");
     }
 
     #[test]

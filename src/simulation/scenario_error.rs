@@ -31,18 +31,18 @@ pub enum ScenarioError {
     NoSwarm { kind: &'static str },
     #[error("faults: `{kind}` of node {node} cannot have node {peer} as its `peer`")]
     Peer { kind: &'static str, node: u16, peer: u16 },
-    #[error("nodes_at_most must be {least} to {limit}, found {found}")]
+    #[error("max_nodes must be {least} to {limit}, found {found}")]
     NodesAtMost { found: u16, least: u16, limit: u16 },
-    #[error("session `{session}`: other nodes and unnamed updates need client.returns_after")]
+    #[error("session `{session}`: other nodes and unnamed updates need client.reconnects_after")]
     NoReturn { session: String },
-    #[error("{member}.at_most must be 1 to {limit}, found {found}")]
+    #[error("{member}.max_count must be 1 to {limit}, found {found}")]
     DrawnFaults { member: &'static str, found: u32, limit: u32 },
     #[error("`validators` takes several nodes and a `store`")]
     Validators,
     #[error("lies take `validators: true` and at least 4 nodes")]
     Lies,
     #[error(
-        "session `{session}`: with `validators` it needs client.returns_after, and no unnamed updates, memory_faults or agents"
+        "session `{session}`: with `validators` it needs client.reconnects_after, and no unnamed updates, memory_faults or agents"
     )]
     UnknownVersions { session: String },
     #[error("link.latency_min is longer than link.latency_max")]

@@ -70,11 +70,11 @@ pub struct SessionPlan {
 #[serde(deny_unknown_fields)]
 pub struct FaultPlan {
     pub at: ScenarioDuration,
-    pub place: FaultPlacePlan,
+    pub target: FaultPlacePlan,
     #[serde(default)]
     pub row: usize,
     /// Is added to the number.
-    pub by: f64,
+    pub delta: f64,
 }
 
 /// Which number of the row is altered.
@@ -91,12 +91,12 @@ pub enum FaultPlacePlan {
 
 impl From<FaultPlan> for MemoryFault {
     fn from(plan: FaultPlan) -> Self {
-        let place = match plan.place {
+        let target = match plan.target {
             FaultPlacePlan::Solution => FaultPlace::Solution,
             FaultPlacePlan::Matrix => FaultPlace::Matrix,
             FaultPlacePlan::Cost => FaultPlace::Cost,
         };
-        Self { place, row: plan.row, by: plan.by }
+        Self { place: target, row: plan.row, by: plan.delta }
     }
 }
 
@@ -127,14 +127,14 @@ pub struct CostsPlan {
     pub hot_rows: u32,
     /// After every so many updates comes a report that contradicts what is known, and must not count.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub contradicted_every: u32,
+    pub stale_every: u32,
     /// After every so many updates comes one more that has no name. It is sent once, whatever becomes of it.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub unnamed_every: u32,
+    pub unkeyed_every: u32,
     /// How often they come is drawn from the seed, and whether in bursts, of hot rows, of all magnitudes and
     /// beside contradictions.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub drawn: bool,
+    pub randomized: bool,
 }
 
 impl CostsPlan {
@@ -144,12 +144,11 @@ impl CostsPlan {
         let pace = 2_f64.powi(draws.random_range(-3..=1));
         let burst = if draws.random() { draws.random_range(2..=16) } else { self.burst };
         let hot_rows = if draws.random() { draws.random_range(1..=4) } else { self.hot_rows };
-        let contradicted_every =
-            if draws.random() { draws.random_range(2..=8) } else { self.contradicted_every };
+        let stale_every = if draws.random() { draws.random_range(2..=8) } else { self.stale_every };
         let is_wide = draws.random() && self.entries == 0;
         let decades = if is_wide { draws.random_range(1.0..8.0) } else { self.decades };
         let every = ScenarioDuration(self.every.0.mul_f64(pace));
-        Self { every, burst, hot_rows, contradicted_every, decades, ..self }
+        Self { every, burst, hot_rows, stale_every, decades, ..self }
     }
 }
 
@@ -177,16 +176,16 @@ pub struct ClientPlan {
     /// Time from one read to the next.
     pub pause: ScenarioDuration,
     /// Closes the connection then, whatever is still to come.
-    pub leaves_at: Option<ScenarioDuration>,
+    pub disconnects_at: Option<ScenarioDuration>,
     /// Comes back so long after its connection broke, until it has had all that it came for; without it, it
     /// gives up.
-    pub returns_after: Option<ScenarioDuration>,
+    pub reconnects_after: Option<ScenarioDuration>,
     /// The node at which it listens, if that is not where it has opened the session.
-    pub listens_at: Option<u16>,
+    pub subscriber_node: Option<u16>,
     /// The node to which it sends its updates, if that is not where it listens.
-    pub sends_to: Option<u16>,
+    pub sender_node: Option<u16>,
     /// It is behind a load balancer: once the session is open, each request goes to a node that is drawn.
-    pub balanced: bool,
+    pub load_balanced: bool,
 }
 
 /// How long a session waits for a client that comes back.
@@ -201,10 +200,11 @@ const DECADES_MAX: f64 = 100.0;
 
 impl SessionPlan {
     pub(super) fn check_client(&self) -> Result<(), ScenarioError> {
-        let ClientPlan { listens_at, sends_to, balanced, returns_after, .. } = self.client;
-        let moves = balanced || listens_at.or(sends_to).is_some();
-        let sends_unnamed = self.costs.is_some_and(|costs| costs.unnamed_every > 0);
-        match (moves || sends_unnamed) && returns_after.is_none() {
+        let ClientPlan { subscriber_node, sender_node, load_balanced, reconnects_after, .. } =
+            self.client;
+        let moves = load_balanced || subscriber_node.or(sender_node).is_some();
+        let sends_unnamed = self.costs.is_some_and(|costs| costs.unkeyed_every > 0);
+        match (moves || sends_unnamed) && reconnects_after.is_none() {
             true => Err(ScenarioError::NoReturn { session: self.name.clone() }),
             false => Ok(()),
         }
@@ -214,16 +214,16 @@ impl SessionPlan {
     pub(super) fn has_known_versions(&self) -> bool {
         self.agents.is_none()
             && self.costs.is_none_or(|costs| {
-                costs.unnamed_every == 0
+                costs.unkeyed_every == 0
                     && self.memory_faults.is_empty()
-                    && self.client.returns_after.is_some()
+                    && self.client.reconnects_after.is_some()
             })
     }
 
     pub(super) fn check_agents(&self) -> Result<(), ScenarioError> {
-        let lack = self.agents.as_ref().and_then(|agents| match self.client.returns_after {
+        let lack = self.agents.as_ref().and_then(|agents| match self.client.reconnects_after {
             _ if self.costs.is_some() => Some("a session without `costs`"),
-            None => Some("client.returns_after"),
+            None => Some("client.reconnects_after"),
             Some(_) => agents.lack(),
         });
         lack.map_or(Ok(()), |lack| Err(ScenarioError::Agents { session: self.name.clone(), lack }))
@@ -260,7 +260,7 @@ impl SessionPlan {
             preconditioner,
             tolerance: self.tolerance(),
             update_tolerance: self.update_tolerance.unwrap_or(defaults.update_tolerance),
-            iterations_max: self.max_iterations.unwrap_or(defaults.iterations_max),
+            max_iterations: self.max_iterations.unwrap_or(defaults.max_iterations),
             damping: self.damping.unwrap_or(defaults.damping),
             auto_correction: self.auto_correction.unwrap_or(true),
             ..defaults
@@ -284,7 +284,7 @@ impl SessionPlan {
             verification_enabled: interval != Some(None),
             verification_interval: interval.flatten().unwrap_or(defaults.verification_interval),
             time_budget: self.time_budget.map(|budget| budget.0),
-            x_partial_max: XPartialMax::AtMost(4),
+            max_x_partial_entries: XPartialMax::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             live: self.costs.is_some() || self.agents.is_some(),
             cost_aggregation: self
@@ -293,7 +293,7 @@ impl SessionPlan {
                 .and_then(AgentsPlan::aggregation)
                 .unwrap_or_default(),
             // Who comes back wants to find it.
-            linger: self.client.returns_after.map(|_| LINGER),
+            linger: self.client.reconnects_after.map(|_| LINGER),
             ..defaults
         }
     }

@@ -232,12 +232,12 @@ impl Story {
 
     /// How what happened is not what was expected.
     pub fn disappoints(&self, expected: &Expectation) -> Option<String> {
-        let Expectation { of, event, after, by, never } = expected;
+        let Expectation { source, event, after, by, never } = expected;
         let is_it = |line: &&Line| {
             let since = line.at().since(Moment::default());
             (after.0..=by.0).contains(&since) && {
                 let (who, what) = line.told();
-                who == *of && self.named(&what).collect::<String>().starts_with(event.as_str())
+                who == *source && self.named(&what).collect::<String>().starts_with(event.as_str())
             }
         };
         match (self.lines.iter().find(is_it).map(Line::at), never) {

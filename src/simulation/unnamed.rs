@@ -44,7 +44,7 @@ impl UnnamedUpdates {
             Some(Ok(told)) => match told.verdicts[0] {
                 CostVerdict::Accepted { system_version } => Outcome::Accepted {
                     life: life_of(system_version.0),
-                    is_kept: told.standing == Some(Persistence::Kept),
+                    is_kept: told.standing == Some(Persistence::Durable),
                 },
                 CostVerdict::OutcomeUnknown => Outcome::Unknown,
                 _ => Outcome::Refused,

@@ -312,7 +312,7 @@ impl World {
         for expected in &scenario.expect {
             let fault =
                 story.disappoints(expected).map(|fault| (Invariant::ExpectationsAreMet, fault));
-            findings.borrow_mut().note(&[Invariant::ExpectationsAreMet], &expected.of, fault);
+            findings.borrow_mut().note(&[Invariant::ExpectationsAreMet], &expected.source, fault);
         }
         if served.len() == everybody.len() {
             let left = let_go(&machines, &clock).await;
@@ -394,11 +394,11 @@ fn config(scenario: &Scenario) -> NodeConfig {
     NodeConfig {
         workers: scenario.node.workers,
         heavy_workers: scenario.node.heavy_workers,
-        stall_limit: scenario.node.stall_limit.0,
+        stall_timeout: scenario.node.stall_timeout.0,
         heartbeat_interval: scenario.node.heartbeat_interval.0,
         ended_session_retention: scenario.node.retention.0,
-        session_duration_max: scenario.node.session_limit.0,
-        memory_bytes_max: scenario.node.memory_limit,
+        session_duration_max: scenario.node.max_session_duration.0,
+        max_memory_bytes: scenario.node.memory_limit,
         durability,
         ..NodeConfig::for_cores(2)
     }

@@ -41,7 +41,7 @@ pub enum ErrorKind {
     Inconsistent,
     /// `A` is numerically singular, and neither a solution nor a proof that there is none was found.
     Singular,
-    /// [`Options::iterations_max`](crate::Options::iterations_max) was reached.
+    /// [`Options::max_iterations`](crate::Options::max_iterations) was reached.
     IterationLimit,
     /// A quantity by which the method divides vanished.
     Breakdown,
@@ -53,7 +53,7 @@ pub enum ErrorKind {
     Stagnated,
     /// Rounding errors are too large to accept any `x`.
     PrecisionLimit,
-    /// The method needs more than [`Options::memory_bytes_max`](crate::Options::memory_bytes_max).
+    /// The method needs more than [`Options::max_memory_bytes`](crate::Options::max_memory_bytes).
     MemoryBudget,
     /// The system was altered in memory.
     Corrupted,
@@ -80,7 +80,7 @@ impl ErrorKind {
             Self::InvalidOptions => "invalid_options",
             Self::InvalidUpdate => "invalid_update",
             Self::UnsuitableMethod => "unsuitable_method",
-            Self::UnsuitedPreconditioner => "unsuited_preconditioner",
+            Self::UnsuitedPreconditioner => "unsuitable_preconditioner",
             Self::Inconsistent | Self::Singular => "singular",
             Self::IterationLimit => "max_iterations",
             Self::Breakdown => "breakdown",

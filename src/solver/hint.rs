@@ -40,7 +40,7 @@ pub(crate) fn for_stop(reason: &StopReason, others: OtherMethods) -> Option<Stri
             "ground the system (fix one unknown of each component) or check for missing rows"
                 .to_owned(),
         ),
-        StopReason::Inconsistent { way_out, .. } => Some(way_out.clone()),
+        StopReason::Inconsistent { hint, .. } => Some(hint.clone()),
         StopReason::Corrupted { .. } => Some(
             "load the system again, and check this machine's memory"
                 .to_owned(),
@@ -80,7 +80,7 @@ fn for_other_methods(others: OtherMethods) -> Option<String> {
     }
 }
 
-/// Returns the hint for a version of a live system that no strategy solves. `asked` is the requested method.
+/// Returns the hint for a version of a live system that no strategy solves. `is_self` is the requested method.
 pub(crate) fn for_live_stop(stop: &LiveStop, asked: MethodName) -> String {
     let change = "update the system again: every update starts a new attempt";
     let hybrid = match asked {
@@ -98,7 +98,7 @@ pub(crate) fn for_live_stop(stop: &LiveStop, asked: MethodName) -> String {
         LiveStop::Refused(_) | LiveStop::DominanceLost { .. } => hybrid,
         LiveStop::NoRelaxationProof { .. }
         | LiveStop::Relaxation(_)
-        | LiveStop::Path(_)
+        | LiveStop::FactorUpdate(_)
         | LiveStop::NoPath { .. }
         | LiveStop::SetUpLost { .. } => None,
     };

@@ -329,7 +329,7 @@ impl FrameReceiver {
                 && !self.way.state().is_final
                 && !self.socket.0.was_cut.load(Ordering::Relaxed);
             let has_left = |batch: &mut FrameBatch| {
-                batch.drop_end(EndReason::Moved) || batch.drop_end(EndReason::Parked)
+                batch.drop_end(EndReason::Moved) || batch.drop_end(EndReason::Evicted)
             };
             let goes_on = may_go_on && batch.as_mut().is_none_or(has_left);
             batch.iter().for_each(|batch| resumption.position.advance(batch));

@@ -41,7 +41,11 @@ impl Ballot {
             proposal,
             quorum: validators.quorum() - usize::from(environment.makes(Mistake::AsksOneTooFew)),
             witnesses: names
-                .map(|validator| WitnessAnswer { validator, said: Said::Silent, fetched: false })
+                .map(|validator| WitnessAnswer {
+                    validator,
+                    outcome: Said::TimedOut,
+                    replica_fetched: false,
+                })
                 .collect(),
             confirmations: vec![],
             objections: vec![],
@@ -52,25 +56,25 @@ impl Ballot {
     /// Counts the one answer of a witness. Gives its vote, if the witness itself has signed that.
     pub fn count(&mut self, heard: Heard, validators: &Validators) -> Option<Vote> {
         let witness = &mut self.witnesses[heard.validator];
-        assert_eq!(witness.said, Said::Silent);
-        witness.fetched = heard.fetched;
+        assert_eq!(witness.outcome, Said::TimedOut);
+        witness.replica_fetched = heard.fetched;
         let is_own = |vote: &Vote| vote.signed.validator == witness.validator || self.counts_twice;
         let vote = match heard.testimony {
             Some(Testimony::Voted(vote)) if is_own(&vote) && vote.is_genuine(validators) => *vote,
             other => {
-                witness.said = other.map_or(Said::Unreachable, |other| without_vote(&other));
+                witness.outcome = other.map_or(Said::Unreachable, |other| without_vote(&other));
                 return None;
             }
         };
         // By their bytes: as numbers, −0 and 0 are equal.
         let is_on_it =
             vote.statement.message(vote.stance) == self.proposal.statement.message(vote.stance);
-        witness.said = match vote.stance {
+        witness.outcome = match vote.stance {
             Stance::Confirmed if is_on_it => Said::Confirmed,
             Stance::Refuted if is_on_it => Said::Refuted,
             Stance::Confirmed | Stance::Refuted | Stance::Proposed => Said::Invalid,
         };
-        match witness.said == Said::Confirmed {
+        match witness.outcome == Said::Confirmed {
             true => self.confirmations.push(vote.clone()),
             false => self.objections.push(vote.clone()),
         }
@@ -83,7 +87,7 @@ impl Ballot {
 
     /// Whether every witness was heard.
     pub fn is_complete(&self) -> bool {
-        self.witnesses.iter().all(|witness| witness.said != Said::Silent)
+        self.witnesses.iter().all(|witness| witness.outcome != Said::TimedOut)
     }
 
     /// Names those who contradict the quorum, if there is one.
@@ -104,7 +108,7 @@ impl Ballot {
             certified: self.is_certified(),
             signed: self.confirmations.len(),
             quorum: self.quorum,
-            witnesses: self.witnesses.clone(),
+            validators: self.witnesses.clone(),
             certificate,
         }
     }
@@ -112,9 +116,9 @@ impl Ballot {
 
 fn without_vote(testimony: &Testimony) -> Said {
     match testimony {
-        Testimony::Declined(Declined::NoCopy) => Said::CopyDiffers,
+        Testimony::Declined(Declined::NoCopy) => Said::ReplicaMismatch,
         Testimony::Declined(Declined::Superseded) => Said::Superseded,
-        Testimony::Declined(Declined::NoRoom) => Said::NoRoom,
+        Testimony::Declined(Declined::NoRoom) => Said::OutOfMemory,
         Testimony::Declined(Declined::LedgerFailed) => Said::LedgerFailed,
         Testimony::Declined(Declined::Malformed) | Testimony::Done | Testimony::Voted(_) => {
             Said::Invalid

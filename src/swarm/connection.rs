@@ -89,8 +89,8 @@ impl Endpoint {
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         let count = match fault {
             LinkFault::UnknownKey => &mut refused.unknown_key,
-            LinkFault::OtherVersion(_) => &mut refused.other_version,
-            LinkFault::Broken(_) => &mut refused.broken_message,
+            LinkFault::OtherVersion(_) => &mut refused.version_mismatch,
+            LinkFault::Broken(_) => &mut refused.malformed_message,
             LinkFault::Refused
             | LinkFault::Closed
             | LinkFault::Silent
@@ -102,7 +102,9 @@ impl Endpoint {
         *count += 1;
         // A stranger is not to fill the log.
         if count.is_power_of_two() {
-            self.environment.recorder.record(Event::LinkRefused { peer, fault: fault.to_string() });
+            self.environment
+                .recorder
+                .record(Event::LinkRejected { peer, fault: fault.to_string() });
         }
     }
 

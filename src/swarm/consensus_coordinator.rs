@@ -163,7 +163,7 @@ impl ConsensusCoordinator {
             self.around
                 .environment
                 .recorder
-                .record(Event::CopyDiffers { session: self.id, version: self.version });
+                .record(Event::ReplicaMismatch { session: self.id, version: self.version });
             return self.end(CostsUnavailable::Ended, ctx);
         }
         if self.gathered.is_empty() {
@@ -297,11 +297,11 @@ impl ConsensusCoordinator {
     }
 
     fn tell_consensus(&self) {
-        let Some((_, Certification { signed, witnesses, .. })) = &self.decided else { return };
-        let refuted = witnesses.iter().filter(|witness| witness.said == Said::Refuted).count();
+        let Some((_, Certification { signed, validators, .. })) = &self.decided else { return };
+        let refuted = validators.iter().filter(|witness| witness.outcome == Said::Refuted).count();
         self.tell(FromCoordinator::Decided(SwarmConsensus {
             participating_nodes: (signed + refuted) as u32,
-            agreement_level: *signed as f64 / witnesses.len() as f64,
+            agreement_level: *signed as f64 / validators.len() as f64,
             certified_version: self.latest().map(|latest| latest.statement.system_version),
         }));
     }

@@ -89,7 +89,7 @@ impl Witness {
         }
     }
 
-    /// `held` is the copy of the session, which is out of the map meanwhile.
+    /// `current` is the copy of the session, which is out of the map meanwhile.
     fn carry_out(
         &mut self,
         session: SessionId,
@@ -105,7 +105,7 @@ impl Witness {
                 return Err(Declined::Superseded);
             }
             Duty::Hold(version, replica) => {
-                self.environment.recorder.record(Event::CopyFetched { session, version });
+                self.environment.recorder.record(Event::ReplicaFetched { session, version });
                 let proposed = held.take().and_then(|held| held.proposed);
                 *held = Some(Held { replica, version, used: Moment::default(), proposed });
             }
@@ -201,7 +201,7 @@ impl Witness {
     }
 
     fn differs(&self, session: SessionId, version: SystemVersion) -> Declined {
-        self.environment.recorder.record(Event::CopyDiffers { session, version });
+        self.environment.recorder.record(Event::ReplicaMismatch { session, version });
         Declined::NoCopy
     }
 

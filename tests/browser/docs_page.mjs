@@ -34,10 +34,10 @@ await withPage(async page => {
   await page.fill('#createSession textarea', opened);
   await page.click('#createSession button.send');
   await page.locator('#createSession pre').filter({ hasText: 'session_id' }).waitFor();
-  await page.click('#changeCosts summary:text("Try it out")');
-  await page.fill('#changeCosts textarea', '{"rhs_updates": [{"index": 0, "new_value": 5}]}');
-  await page.click('#changeCosts button.send');
-  const changed = await page.locator('#changeCosts pre').filter({ hasText: /./ }).textContent();
+  await page.click('#updateCosts summary:text("Try it out")');
+  await page.fill('#updateCosts textarea', '{"rhs_updates": [{"index": 0, "new_value": 5}]}');
+  await page.click('#updateCosts button.send');
+  const changed = await page.locator('#updateCosts pre').filter({ hasText: /./ }).textContent();
   await page.click('#solve summary:text("Answers")');
   const violations = [];
   await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));

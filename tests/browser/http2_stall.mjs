@@ -35,7 +35,7 @@ const body = JSON.stringify({
   } },
   vector: range.map(() => 1), method: 'jacobi',
   options: { damping: 0.01, tolerance: 1e-12, max_iterations: 100000000, update_every: 1,
-    x_partial_max: 'all' },
+    max_x_partial_entries: 'all' },
 });
 
 const stalled = open('POST', '/api/v1/solve-stream', body);

@@ -23,7 +23,7 @@ await withPage(async page => {
   await isDrawn();
   await page.evaluate(() => {
     window.former = session.socket;
-    session.hear({ type: 'end', reason: 'parked', sequence: session.next - 1, timestamp: new Date().toISOString() });
+    session.hear({ type: 'end', reason: 'evicted', sequence: session.next - 1, timestamp: new Date().toISOString() });
   });
   await page.waitForFunction(() => session.socket !== former && session.socket.readyState === WebSocket.OPEN && !session.asked.size);
   const raised = await raise();

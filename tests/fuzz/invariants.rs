@@ -172,7 +172,7 @@ fn answered(read: ReadUpdate) -> (weir::protocol::costs::Receipt, CostAnswer) {
         Err(unreadable) => {
             let Unreadable { receipt, problem } = *unreadable;
             assert_explained(&problem);
-            (receipt, CostAnswer::Refused(Box::new(problem)))
+            (receipt, CostAnswer::Rejected(Box::new(problem)))
         }
     }
 }

@@ -29,7 +29,7 @@ fn solve(name: &str, arguments: &[&str]) -> (i32, Value, Vec<f64>) {
 /// The case converges, to what is known of `x`.
 fn check(name: &str, arguments: &[&str], known: &[(usize, f64)], tolerance: f64) -> Value {
     let (code, document, x) = solve(name, arguments);
-    assert_eq!((code, &document["ended"]), (0, &Value::from("converged")), "{document:#}");
+    assert_eq!((code, &document["end_reason"]), (0, &Value::from("converged")), "{document:#}");
     for &(at, value) in known {
         assert!(
             (x[at] - value).abs() <= tolerance,
@@ -66,13 +66,13 @@ fn a_factorisation_gives_what_it_can_and_says_how_good_that_is() {
 
     let known = [(0, 0.9999999712869407), (7, 1.250404479048926), (8, 0.7069454941952766)];
     let document = check("hilbert-12", &[], &known, 1e-9);
-    assert!(text(&document["certainty"]).contains("no digit"), "{document:#}");
+    assert!(text(&document["accuracy_warning"]).contains("no digit"), "{document:#}");
 }
 
 #[test]
 fn a_residual_that_64_bits_cannot_have_is_not_asked_of_an_x_that_is_right() {
     let (code, document, x) = solve("closed-switch", &[]);
-    assert_eq!((code, &document["ended"]), (0, &Value::from("converged")), "{document:#}");
+    assert_eq!((code, &document["end_reason"]), (0, &Value::from("converged")), "{document:#}");
     assert!(document["relative_residual"].as_f64().unwrap() > 1e-8, "{document:#}");
     for (x, known) in x.iter().zip([-0.2, -0.2, -0.4]) {
         assert!((x - known).abs() < 1e-11, "{x} is not {known}");
@@ -113,18 +113,18 @@ fn singular_systems_that_balance_have_a_solution_that_is_one_of_many() {
 #[test]
 fn singular_systems_without_a_solution_say_what_does_not_balance() {
     let (code, document, x) = solve("no-slack-unbalanced", &[]);
-    assert_eq!((code, &document["ended"]), (1, &Value::from("singular")), "{document:#}");
+    assert_eq!((code, &document["end_reason"]), (1, &Value::from("singular")), "{document:#}");
     let lacks = document["undetermined"][0]["excess"].as_f64().unwrap();
     assert!((lacks + 2.0).abs() < 1e-9, "{document:#}");
-    let way_out = text(&document["way_out"]);
-    assert!(way_out.contains("balance") && way_out.contains("or hold x["), "{way_out}");
+    let hint = text(&document["hint"]);
+    assert!(hint.contains("balance") && hint.contains("or hold x["), "{hint}");
     assert!(x.iter().all(|x| x.abs() < 10.0), "{x:?}");
 }
 
 #[test]
 fn an_unknown_that_no_row_names_is_free_and_the_rest_is_solved() {
     let document = check("dead-bus", &[], &[(0, -0.05), (1, -0.09)], 1e-12);
-    assert_eq!(document["undetermined"][0]["freedom"], "anything", "{document:#}");
+    assert_eq!(document["undetermined"][0]["freedom"], "arbitrary", "{document:#}");
 }
 
 #[test]
@@ -136,8 +136,8 @@ fn an_arrow_is_solved_in_little_memory_and_by_any_krylov_method() {
         check("arrow", &["-m", method], &ones, 1e-6);
         // What leads out of a preconditioner that was asked for is just that.
         let (code, document, _) = solve("arrow", &["-m", method, "-p", "ilu"]);
-        assert_eq!((code, text(&document["ended"])), (1, "unsuited_preconditioner"));
-        let way_out = text(&document["way_out"]);
-        assert!(way_out.contains("leave the preconditioner out"), "{way_out}");
+        assert_eq!((code, text(&document["end_reason"])), (1, "unsuitable_preconditioner"));
+        let hint = text(&document["hint"]);
+        assert!(hint.contains("leave the preconditioner out"), "{hint}");
     }
 }

@@ -58,7 +58,7 @@ fn the_document_holds_a_verdict_for_every_method() {
     assert_eq!(document["order"], 117);
     assert_eq!(document["symmetry"]["values"], true);
     assert_eq!(document["row_dominance"]["kind"], "irreducible");
-    let methods: Vec<&str> = document["prospects"]
+    let methods: Vec<&str> = document["suitability"]
         .as_array()
         .unwrap()
         .iter()

@@ -99,8 +99,15 @@ fn entries_of_a_grid_agree_with_a_solve() {
 fn what_is_not_reached_exits_with_1_and_what_makes_no_sense_with_2() {
     let directory = TempDir::new().unwrap();
     let path = written(&directory, &gallery::poisson_2d(100, 3).unwrap());
-    let short =
-        weir(&[&path, "--entries", "5050", "--accuracy", "1e-9", "--touched-max", "100000"]);
+    let short = weir(&[
+        &path,
+        "--entries",
+        "5050",
+        "--accuracy",
+        "1e-9",
+        "--max-touched-entries",
+        "100000",
+    ]);
     assert_eq!(short.status.code(), Some(1), "{short:?}");
     assert!(String::from_utf8_lossy(&short.stdout).contains("budget"), "{short:?}");
     let ieee = grid("ieee118");

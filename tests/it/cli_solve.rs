@@ -135,7 +135,7 @@ fn an_iteration_limit_stops_with_its_reason_and_the_state_it_reached() {
     let matrix = files.system("poisson", &gallery::poisson_2d(40, 1).unwrap());
     let (code, report) = solve(&[&matrix, "--method", "jacobi", "--max-iterations", "5"]);
     assert_eq!(code, Some(1));
-    assert_eq!(report["ended"], "max_iterations");
+    assert_eq!(report["end_reason"], "max_iterations");
     assert_eq!(report["iterations"], 5);
     let relative = report["relative_residual"].as_f64().unwrap();
     assert!(relative > 1e-8 && relative < 1.0, "{relative}");
@@ -148,7 +148,7 @@ fn a_time_budget_of_a_second_is_kept() {
     let arguments = ["--method", "jacobi", "--max-iterations", "1000000000", "--time-budget", "1s"];
     let (code, report) = solve(&[&[matrix.as_str()][..], &arguments].concat());
     assert_eq!(code, Some(1));
-    assert_eq!(report["ended"], "time_budget");
+    assert_eq!(report["end_reason"], "time_budget");
     let iterate = report["seconds"]["iterate"].as_f64().unwrap();
     // A busy machine may take longer to stop; without a budget it takes weeks.
     assert!((0.9..60.0).contains(&iterate), "{iterate} s");
@@ -175,7 +175,7 @@ fn an_interrupted_solve_keeps_what_it_has() {
     assert!(Command::new("kill").args(["-INT", &id.to_string()]).status().unwrap().success());
     let output = solving.wait_with_output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!((output.status.code(), &report["ended"]), (Some(1), &"interrupted".into()));
+    assert_eq!((output.status.code(), &report["end_reason"]), (Some(1), &"interrupted".into()));
     // How far it came is the machine's affair; what it wrote is what it tells of.
     let x = weir_formats::numpy::read_rhs(&fs::read(solution).unwrap(), 90_000).unwrap();
     let relative = residual_norm(&system, &x) / residual_norm(&system, &vec![0.0; x.len()]);
@@ -213,9 +213,8 @@ fn a_table_of_edges_is_a_network() {
         assert_eq!((name, value.parse().ok()), (*node, told["potential"].as_f64()));
     }
     let (code, report) = solve(&[&table, "--inject", "battery=1"]);
-    let (detail, way_out) =
-        (report["detail"].as_str().unwrap(), report["way_out"].as_str().unwrap());
-    assert!(code == Some(1) && way_out.contains("--ground"), "{way_out}");
+    let (detail, hint) = (report["detail"].as_str().unwrap(), report["hint"].as_str().unwrap());
+    assert!(code == Some(1) && hint.contains("--ground"), "{hint}");
     assert!(detail.contains("nothing holds battery, a, b, earth"), "{detail}");
     check_bad_input(&[&table, "--ground", "earth"], &["--inject battery=1"]);
     check_bad_input(&[&table, "--ground", "earht", "--inject", "a=1"], &["did you mean `earth`"]);
@@ -268,7 +267,7 @@ fn a_method_that_cannot_work_is_refused_with_the_one_that_can() {
     let matrix = files.system("dominant", &gallery::diagonally_dominant(50, 250, 3).unwrap());
     let (code, report) = solve(&[&matrix, "--method", "cg"]);
     assert_eq!(code, Some(1));
-    assert_eq!(report["ended"], "refused");
+    assert_eq!(report["end_reason"], "rejected");
     let detail = report["detail"].as_str().unwrap();
     assert!(detail.contains("symmetric") && detail.contains("try "), "{detail}");
 }

@@ -86,7 +86,7 @@ fn servers_with_the_settings_of_the_deployment_share_a_session_and_hand_it_on() 
         let change = r#"{"source_node": "meter", "sequence": 1,
                          "delta_costs": {"indices": [0], "values": [1]}}"#;
         let answer = post(&second, &format!("{session}/costs"), change).json();
-        assert_eq!(answer["durability"], "kept", "{answer}");
+        assert_eq!(answer["durability"], "durable", "{answer}");
         answer["status"].clone()
     };
     assert_eq!(check_change(), "accepted");

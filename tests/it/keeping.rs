@@ -24,7 +24,7 @@ async fn until_durability(frames: &mut FrameReceiver, expected: bool) -> Option<
     loop {
         for frame in frames.next().await.expect("the session goes on").frames() {
             if let FrameBody::Durability(changed) = &frame.body {
-                assert_eq!(changed.is_kept, expected);
+                assert_eq!(changed.durable, expected);
                 return changed.detail.clone();
             }
         }
@@ -71,18 +71,18 @@ async fn a_session_outlives_the_failure_of_its_store_and_is_kept_again_as_a_whol
     };
     let is_failing = async || node.health().await.unwrap().store.unwrap().failing;
 
-    assert_eq!(add(0).await, Some(Persistence::Kept));
+    assert_eq!(add(0).await, Some(Persistence::Durable));
     assert!(!is_failing().await);
     storage.is_full.store(true, Ordering::Relaxed);
     for row in 1..4 {
-        assert_eq!(add(row).await, Some(Persistence::NotKept));
+        assert_eq!(add(row).await, Some(Persistence::NotDurable));
     }
     let said = until_durability(&mut frames, false).await.unwrap();
     assert!(said.contains("no space left on device"), "{said}");
     assert!(is_failing().await);
     storage.is_full.store(false, Ordering::Relaxed);
     assert_eq!(until_durability(&mut frames, true).await, None);
-    assert_eq!(add(4).await, Some(Persistence::Kept));
+    assert_eq!(add(4).await, Some(Persistence::Durable));
     assert!(!is_failing().await);
 
     let kept = storage.clone().take_up(session, false).unwrap().kept().unwrap();

@@ -71,7 +71,7 @@ impl Pair {
 
     /// Waits until the node has counted so many connections that it has ended.
     fn await_refused(&self, why: &str, count: usize) {
-        while get(self.node.address, "/api/v1/swarm").json()["refused_links"][why] != count {}
+        while get(self.node.address, "/api/v1/swarm").json()["rejected_links"][why] != count {}
     }
 }
 
@@ -151,9 +151,9 @@ async fn the_versions_before_and_after_are_understood_and_others_refused() {
             version != VERSION + 2
         );
     }
-    pair.await_refused("other_version", 1);
+    pair.await_refused("version_mismatch", 1);
     let mut log = std::io::BufRead::lines(pair.node.stderr()).map(Result::unwrap);
-    let told = log.find(|line| line.contains("link_refused")).unwrap();
+    let told = log.find(|line| line.contains("link_rejected")).unwrap();
     assert!(
         [VERSION, VERSION + 2].iter().all(|it| told.contains(&format!("version {it}"))),
         "{told}"
@@ -173,7 +173,7 @@ async fn a_broken_message_ends_its_connection_and_nothing_after_it_is_done() {
         let mut link = pair.link().await;
         link.write(&[bytes, &deletion[..]].concat()).await;
         assert_eq!(link.reply().await, None);
-        pair.await_refused("broken_message", before + 1);
+        pair.await_refused("malformed_message", before + 1);
     }
     let mut link = pair.link().await;
     link.write(&deletion).await;

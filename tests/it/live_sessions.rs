@@ -39,8 +39,11 @@ pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
     let options = Options { method, tolerance: TOLERANCE, ..Options::default() };
     let analysis = Analysis::of(&system);
     let solver = Solver::open(system, analysis, None, options, Mode::Live).unwrap();
-    let stream =
-        StreamOptions { live: true, x_partial_max: XPartialMax::All, ..StreamOptions::default() };
+    let stream = StreamOptions {
+        live: true,
+        max_x_partial_entries: XPartialMax::All,
+        ..StreamOptions::default()
+    };
     NewSession {
         solver: Box::new(solver),
         stream,

@@ -80,7 +80,7 @@ async fn a_thousand_sessions_at_once_all_get_their_answer() {
 async fn a_lossless_listener_can_rebuild_x_from_the_updates_alone() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let stream = StreamOptions {
-        x_partial_max: XPartialMax::All,
+        max_x_partial_entries: XPartialMax::All,
         update_every: UpdateEvery::Every(NonZeroU64::MIN),
         ..StreamOptions::default()
     };
@@ -119,13 +119,13 @@ async fn a_session_whose_listener_goes_stops_and_can_still_be_asked() {
         }
         actix_web::rt::task::yield_now().await;
     };
-    assert_eq!(ended.as_str(), "listener_gone");
+    assert_eq!(ended.as_str(), "subscriber_disconnected");
     assert_eq!(node.solution(session).await.unwrap().x.len(), 90_000);
 }
 
 #[actix_web::test]
 async fn a_full_node_refuses_and_a_deleted_session_makes_room() {
-    let config = NodeConfig { running_sessions_max: 1, ..NodeConfig::for_cores(2) };
+    let config = NodeConfig { max_running_sessions: 1, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
     let endless = || listened(300, MethodName::Jacobi, StreamOptions::default());
     let first = node.open(endless()).await.unwrap();
@@ -181,7 +181,7 @@ async fn a_late_listener_learns_what_happened_before_it_came() {
 
 #[actix_web::test]
 async fn ended_sessions_give_way_when_memory_is_short() {
-    let config = NodeConfig { memory_bytes_max: 2_000_000, ..NodeConfig::for_cores(2) };
+    let config = NodeConfig { max_memory_bytes: 2_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
     for _ in 0..60 {
         let opened =
@@ -211,7 +211,8 @@ async fn assert_truthful(
     let analysis = Analysis::of(&system);
     let solver =
         Solver::open(system, analysis, guess.clone(), options.clone(), Mode::Once).unwrap();
-    let stream = StreamOptions { x_partial_max: XPartialMax::All, ..StreamOptions::default() };
+    let stream =
+        StreamOptions { max_x_partial_entries: XPartialMax::All, ..StreamOptions::default() };
     let new = NewSession {
         solver: Box::new(solver),
         stream,
@@ -262,10 +263,10 @@ async fn whatever_the_end_the_solution_carries_its_own_residual() {
     let sound = vec![vec![2.0, 0.0], vec![0.0, 2.0]];
     let awkward = vec![vec![3.0, -1.0, 0.5], vec![1.0, 4.0, -1.0], vec![0.25, 1.0, 5.0]];
     for method in MethodName::ALL {
-        let options = |tolerance, iterations_max| Options {
+        let options = |tolerance, max_iterations| Options {
             method,
             tolerance,
-            iterations_max,
+            max_iterations,
             ..Options::default()
         };
         if method != MethodName::Cg {
@@ -281,12 +282,12 @@ async fn whatever_the_end_the_solution_carries_its_own_residual() {
 
 #[actix_web::test]
 async fn a_session_alone_is_told_what_it_may_take_and_keeps_to_it() {
-    let config = NodeConfig { memory_bytes_max: 3_000_000, ..NodeConfig::for_cores(2) };
+    let config = NodeConfig { max_memory_bytes: 3_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
     let options = Options {
         method: MethodName::Gmres,
         restart: 1_000,
-        memory_bytes_max: u64::MAX,
+        max_memory_bytes: u64::MAX,
         ..Options::default()
     };
     let stream = StreamOptions::default();

@@ -57,7 +57,7 @@ fn node(config: &NodeConfig, storage: &SharedStorage) -> Node {
 fn room_for_two() -> (TempDir, SharedStorage, Node) {
     let folder = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(folder.path());
-    let node = node(&NodeConfig { running_sessions_max: 2, ..config() }, &storage);
+    let node = node(&NodeConfig { max_running_sessions: 2, ..config() }, &storage);
     (folder, storage, node)
 }
 
@@ -88,7 +88,7 @@ async fn push_out(node: &Node, session: SessionId) -> Vec<SessionId> {
         if let Ok(new) = node.open(live(system(50, 9))).await {
             opened.push(new.session);
         }
-        (state_of(node, session).await == SessionState::Parked).then_some(())
+        (state_of(node, session).await == SessionState::Evicted).then_some(())
     })
     .await;
     opened
@@ -141,7 +141,7 @@ async fn assert_solved(node: &Node, session: SessionId, system: &LinearSystem, r
 async fn the_largest_session_that_rests_gives_way_and_comes_back_for_whoever_wants_it() {
     let folder = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(folder.path());
-    let config = NodeConfig { running_sessions_max: 3, ..config() };
+    let config = NodeConfig { max_running_sessions: 3, ..config() };
     let node = node(&config, &storage);
     let large = system(1_000, 1);
     let (small, session) =
@@ -155,12 +155,12 @@ async fn the_largest_session_that_rests_gives_way_and_comes_back_for_whoever_wan
     until(async || (node.health().await.unwrap().idle_sessions == 3).then_some(())).await;
     let newcomer = opened(&node, live(system(60, 9))).await;
     for here in [small, third, newcomer] {
-        assert_ne!(state_of(&node, here).await, SessionState::Parked);
+        assert_ne!(state_of(&node, here).await, SessionState::Evicted);
     }
     // Its status can be read where it is, and it counts apart.
-    assert_eq!(state_of(&node, session).await, SessionState::Parked);
+    assert_eq!(state_of(&node, session).await, SessionState::Evicted);
     let status = node.health().await.unwrap();
-    assert_eq!((status.parked_sessions, status.running_sessions), (1, 3), "{status:?}");
+    assert_eq!((status.evicted_sessions, status.running_sessions), (1, 3), "{status:?}");
     let parked = node.status(session).await.unwrap();
     assert_eq!((parked.unknowns, parked.end_reason), (1_000, None));
     let listed = node.list(10).await.unwrap().sessions;
@@ -199,7 +199,7 @@ async fn a_listener_that_comes_back_to_a_parked_session_has_missed_nothing() {
     for _ in 0..20 {
         let _ = node.open(live(system(50, 4))).await;
     }
-    assert_ne!(state_of(&node, session).await, SessionState::Parked);
+    assert_ne!(state_of(&node, session).await, SessionState::Evicted);
     drop(frames);
     push_out(&node, session).await;
     // Who was told more than it has now, is told what it missed.
@@ -227,7 +227,7 @@ async fn who_waits_for_a_parked_session_to_be_solved_is_answered_by_the_one_that
         for _ in 0..20 {
             let _ = node.open(live(system(50, 4))).await;
         }
-        assert_ne!(state_of(&node, session).await, SessionState::Parked);
+        assert_ne!(state_of(&node, session).await, SessionState::Evicted);
         node.apply_costs(session, vec![add(7, 2.5, 2)]).await.unwrap();
     };
     let (reading, ()) = join(node.read_solved(session, to_come, patience, None), others).await;
@@ -251,7 +251,7 @@ async fn a_session_whose_time_runs_out_while_it_is_parked_does_not_come_back() {
     let folder = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(folder.path());
     let longest = Duration::from_secs(2);
-    let config = NodeConfig { running_sessions_max: 2, session_duration_max: longest, ..config() };
+    let config = NodeConfig { max_running_sessions: 2, session_duration_max: longest, ..config() };
     let node = node(&config, &storage);
     let session = opened(&node, live(system(300, 3))).await;
     let clock = Clock::system();
@@ -278,7 +278,7 @@ async fn a_node_leaves_sessions_parked_for_which_it_has_no_room_when_it_starts()
     before.drain().await;
     // Nobody gives way to anybody.
     let parkable_after = Duration::from_secs(3_600);
-    let config = NodeConfig { running_sessions_max: 2, parkable_after, ..config() };
+    let config = NodeConfig { max_running_sessions: 2, parkable_after, ..config() };
     let after = node(&config, &storage);
     let restored = after.restore().await.unwrap();
     assert_eq!((restored.restored, restored.parked), (2, 2), "{restored:?}");
@@ -318,7 +318,7 @@ async fn a_session_whose_store_does_not_answer_for_now_goes_on_when_it_does() {
 #[actix_web::test]
 async fn what_cannot_be_kept_does_not_leave() {
     // Without a store there is nowhere to go.
-    let config = NodeConfig { running_sessions_max: 1, ..config() };
+    let config = NodeConfig { max_running_sessions: 1, ..config() };
     let node = Node::launch(&config, NodeId::default());
     let session = opened(&node, live(system(100, 1))).await;
     for _ in 0..50 {

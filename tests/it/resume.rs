@@ -34,7 +34,11 @@ async fn open(node: &Node, stream: StreamOptions) -> SessionId {
 }
 
 fn lossless() -> StreamOptions {
-    StreamOptions { live: true, x_partial_max: XPartialMax::All, ..StreamOptions::default() }
+    StreamOptions {
+        live: true,
+        max_x_partial_entries: XPartialMax::All,
+        ..StreamOptions::default()
+    }
 }
 
 /// Waits until `is_enough` of the session's state, version and last number.

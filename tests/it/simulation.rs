@@ -16,7 +16,7 @@ use weir::policy::invariants::Invariant;
 use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::problem::ProblemKind;
 use weir::protocol::verification::VerificationResult;
-use weir::runtime::event::{Event, ListenerLeft, SessionRemoved};
+use weir::runtime::event::{Event, SessionRemoved, SubscriberLeft};
 use weir::runtime::moment::Moment;
 use weir::runtime::recorder::Record;
 use weir::simulation::scenario::Scenario;
@@ -95,7 +95,7 @@ fn solutions(story: &Story, session: &str) -> usize {
 fn a_client_that_leaves_stops_its_session_and_nobody_elses() {
     let outcome = run(CLIENT_LEAVES, 1);
     assert_eq!((outcome.clients_done, outcome.clients), (2, 2));
-    assert_eq!(end_of(&outcome.trace, "hasty").1, EndReason::ListenerGone);
+    assert_eq!(end_of(&outcome.trace, "hasty").1, EndReason::SubscriberDisconnected);
     assert_eq!(end_of(&outcome.trace, "patient").1, EndReason::Converged);
 }
 
@@ -133,9 +133,9 @@ fn a_residual_that_leaves_its_way_is_brought_back() {
     let healed = [
         ("little", Correction::Damp, Cause::Drift(DriftKind::Trend)),
         ("moderate", Correction::Precondition, Cause::Drift(DriftKind::Trend)),
-        ("diverging", Correction::OtherMethod, Cause::Divergence),
-        ("altered", Correction::Restart, Cause::Drift(DriftKind::Gap)),
-        ("standing", Correction::OtherMethod, Cause::Stagnation),
+        ("diverging", Correction::SwitchMethod, Cause::Divergence),
+        ("corrupted", Correction::Restart, Cause::Drift(DriftKind::Gap)),
+        ("standing", Correction::SwitchMethod, Cause::Stagnation),
     ];
     for (session, correction, cause) in healed {
         assert_eq!(corrections(&outcome.trace, session), [(correction, cause)], "{session}");
@@ -159,13 +159,13 @@ fn without_corrections_the_same_solves_fail_or_take_far_longer() {
         assert_eq!(corrections(&outcome.trace, session), [], "{session}");
         assert_eq!(end_of(&outcome.trace, session).1, reason, "{session}");
     }
-    // The directions of `altered` are conjugate no longer, and it is never told.
+    // The directions of `corrupted` are conjugate no longer, and it is never told.
     let iterations = |outcome: &WorldOutcome| {
         let end = |body: &FrameBody| match body {
             FrameBody::End(end) => Some(end.iterations),
             _ => None,
         };
-        told(&outcome.trace, "altered", end)[0]
+        told(&outcome.trace, "corrupted", end)[0]
     };
     let (alone, corrected) = (iterations(&outcome), iterations(&run(DRIFT, DRIFT_SEED)));
     assert!(alone > 3 * corrected, "{alone} iterations against {corrected}");
@@ -176,7 +176,7 @@ fn memory_that_is_altered_is_found_and_mended_or_the_session_says_that_it_is_los
     let story = run(MEMORY, 1).trace;
     let healed = [
         (Correction::Restart, Cause::Drift(DriftKind::Untracked)),
-        (Correction::Repair, Cause::Drift(DriftKind::Altered)),
+        (Correction::Repair, Cause::Drift(DriftKind::Corrupted)),
     ];
     assert_eq!(corrections(&story, "resting"), healed);
     let repaired = told(&story, "resting", |body| match body {
@@ -269,7 +269,7 @@ fn last_reason(story: &Story, session: &str) -> Option<EndReason> {
 fn a_slow_reader_is_conflated_and_still_gets_its_end() {
     let slow = CLIENT_LEAVES
         .replace("update_every: 500", "update_every: 1")
-        .replace("leaves_at: 6 ms", "pause: 300 ms");
+        .replace("disconnects_at: 6 ms", "pause: 300 ms");
     let story = run(&slow, 1).trace;
     let skipped = |body: &FrameBody| match body {
         FrameBody::IterationUpdate(update) => Some(update.skipped),
@@ -282,12 +282,13 @@ fn a_slow_reader_is_conflated_and_still_gets_its_end() {
 #[test]
 fn a_listener_that_takes_nothing_is_given_up() {
     let stalled = CLIENT_LEAVES
-        .replace("workers: 1", "workers: 1\n  stall_limit: 100 ms")
+        .replace("workers: 1", "workers: 1\n  stall_timeout: 100 ms")
         .replace("update_every: 500", "update_every: 1")
-        .replace("leaves_at: 6 ms", "pause: 1 s");
+        .replace("disconnects_at: 6 ms", "pause: 1 s");
     let outcome = run(&stalled, 1);
-    let is_given_up =
-        |event: &Event| matches!(event, Event::ListenerLeft { cause: ListenerLeft::Stalled, .. });
+    let is_given_up = |event: &Event| {
+        matches!(event, Event::SubscriberLeft { cause: SubscriberLeft::Stalled, .. })
+    };
     first(&outcome.trace, "hasty", is_given_up);
     assert!(outcome.elapsed < Duration::from_secs(3));
 }
@@ -297,7 +298,7 @@ fn a_silent_session_sends_heartbeats() {
     let silent = CLIENT_LEAVES
         .replace("workers: 1", "workers: 1\n  heartbeat_interval: 1 ms")
         .replace("update_every: 500", "update_every: 100000")
-        .replace("leaves_at: 6 ms", "leaves_at: 9 ms");
+        .replace("disconnects_at: 6 ms", "disconnects_at: 9 ms");
     let story = run(&silent, 1).trace;
     let heartbeat = |body: &FrameBody| matches!(body, FrameBody::Heartbeat(_)).then_some(());
     assert!(told(&story, "hasty", heartbeat).len() > 1, "{story}");
@@ -425,7 +426,7 @@ sessions:
   - name: hasty
     system: { kind: poisson_2d, side: 110 }
     method: direct
-    client: { leaves_at: 1 s }
+    client: { disconnects_at: 1 s }
   - name: brief
     system: { kind: poisson_2d, side: 4 }
     method: cg
@@ -437,7 +438,7 @@ sessions:
 ";
     let story = run(text, 1).trace;
     let (ended, reason) = end_of(&story, "hasty");
-    assert_eq!(reason, EndReason::ListenerGone);
+    assert_eq!(reason, EndReason::SubscriberDisconnected);
     assert!(ended < first(&story, "brief", is_opened), "{story}");
     assert!(first(&story, "brief", is_expired) < first(&story, "hasty", is_back), "{story}");
     assert!(first(&story, "hasty", is_back) < first(&story, "hasty", is_expired), "{story}");
@@ -468,11 +469,11 @@ sessions:
 fn growth_waits_for_memory_that_is_about_to_come_back_and_for_nothing_else() {
     let stays = run(&two_factorisations("opens_at: 0 s"), 1).trace;
     assert_eq!(end_of(&stays, "second").1, EndReason::MemoryBudget);
-    let leaves = run(&two_factorisations("leaves_at: 3500 ms"), 1).trace;
+    let leaves = run(&two_factorisations("disconnects_at: 3500 ms"), 1).trace;
     // The second asks for its memory while the first still holds its own, and gets it.
     let asks = first(&leaves, "second", |event| matches!(event, Event::Prepared { .. }));
     let (left, reason) = end_of(&leaves, "first");
-    assert_eq!(reason, EndReason::ListenerGone);
+    assert_eq!(reason, EndReason::SubscriberDisconnected);
     let returned = leaves.events_of("first").filter(|record| is_back(&record.event)).last();
     assert!(left < asks && asks < returned.unwrap().at, "{leaves}");
     assert_eq!(end_of(&leaves, "second").1, EndReason::Converged);
@@ -505,8 +506,8 @@ fn changes_that_come_during_a_set_up_are_announced_before_it_is_back() {
     let (mut latencies, mut set_ups, mut begun) = (vec![], vec![], None);
     for Record { at, event, .. } in story.events_of("grid") {
         match event {
-            Event::SetUpStarted { .. } => begun = Some(*at),
-            Event::SetUpDone { .. } => {
+            Event::SetupStarted { .. } => begun = Some(*at),
+            Event::SetupDone { .. } => {
                 set_ups.push(at.since(begun.take().expect("it was started")));
             }
             Event::CostsAccepted { system_version, .. } if begun.is_some() => {
@@ -538,19 +539,20 @@ sessions:
     system: { kind: poisson_2d, side: 70 }
     method: direct
     costs: { starts_at: 100 s, every: 1 ms, updates: 1, costs: 1 }
-    client: { leaves_at: 18 s }
+    client: { disconnects_at: 18 s }
   - name: late
     system: { kind: poisson_2d, side: 4 }
     method: cg
     client: { opens_at: 60 s }
 ";
     let story = run(text, 1).trace;
-    let is_started =
-        |event: &Event| matches!(event, Event::SetUpStarted { engine: EngineName::Path, .. });
+    let is_started = |event: &Event| {
+        matches!(event, Event::SetupStarted { engine: EngineName::FactorUpdate, .. })
+    };
     let is_done =
-        |event: &Event| matches!(event, Event::SetUpDone { engine: EngineName::Path, .. });
+        |event: &Event| matches!(event, Event::SetupDone { engine: EngineName::FactorUpdate, .. });
     let (ended, reason) = end_of(&story, "hasty");
-    assert_eq!(reason, EndReason::ListenerGone);
+    assert_eq!(reason, EndReason::SubscriberDisconnected);
     assert!(first(&story, "hasty", is_started) < ended, "{story}");
     // A sweep passes it over meanwhile, although its retention is over.
     let done = first(&story, "hasty", is_done);
@@ -636,7 +638,7 @@ fn outline(story: &Story) -> String {
             Line::Event(Record { node, event, .. }) => {
                 let what = match event {
                     Event::QuantumFailed { .. } => format!("a worker fails with {session}"),
-                    Event::NoLongerKept { .. } => format!("no longer keeps {session}"),
+                    Event::DurabilityLost { .. } => format!("no longer keeps {session}"),
                     Event::RestoreFailed { .. } => format!("cannot restore {session}"),
                     Event::SessionRestored { .. } => format!("restores {session}"),
                     Event::SessionEnded { reason, .. } => {
@@ -647,7 +649,7 @@ fn outline(story: &Story) -> String {
                 (node.to_string(), what)
             }
             Line::Frame { who, frame, .. } => match &frame.body {
-                FrameBody::Durability(changed) if changed.is_kept => {
+                FrameBody::Durability(changed) if changed.durable => {
                     (who.clone(), "is told that changes are kept again".to_owned())
                 }
                 FrameBody::Durability(_) => {
@@ -731,9 +733,9 @@ sessions:
   - name: early
     system: { kind: diagonally_dominant, unknowns: 120, nonzeros: 600 }
     costs: { starts_at: 1 ms, every: 5 ms, updates: 12, costs: 1 }
-    client: { returns_after: 20 ms }
+    client: { reconnects_after: 20 ms }
 faults:
-  - { at: 0 s, kind: slow_node, lasts: 4 ms }
+  - { at: 0 s, kind: slow_node, duration: 4 ms }
   - { at: 44 ms, kind: worker_panic }
 ";
 
@@ -756,11 +758,11 @@ sessions:
   - name: wind
     system: { kind: convection_diffusion, side: 10, peclet: 10.0 }
     costs: { starts_at: 5 ms, every: 1 ms, updates: 15, costs: 1 }
-    client: { returns_after: 1 ms }
+    client: { reconnects_after: 1 ms }
 faults:
-  - { at: 15 ms, kind: slow_link, lasts: 100us }
-  - { at: 20 ms, kind: one_way_partition, lasts: 28 ms }
-  - { at: 32 ms, kind: one_way_partition, lasts: 28 ms }
+  - { at: 15 ms, kind: slow_link, duration: 100us }
+  - { at: 20 ms, kind: one_way_partition, duration: 28 ms }
+  - { at: 32 ms, kind: one_way_partition, duration: 28 ms }
   - { at: 42 ms, kind: one_way_partition }
 ";
 
@@ -793,9 +795,9 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }
     costs: { starts_at: 20 ms, every: 1 ms, updates: 2, costs: 1 }
-    client: { returns_after: 1 ms }
+    client: { reconnects_after: 1 ms }
 faults:
-  - { at: 500us, kind: restart, lasts: 1 ms }
+  - { at: 500us, kind: restart, duration: 1 ms }
 ";
 
 #[test]
@@ -828,7 +830,7 @@ fn the_command_judges_many_worlds_and_says_which_to_replay() {
     let crashes = told.lines().find(|line| line.trim().starts_with("crash")).unwrap();
     assert_eq!(crashes.split_whitespace().nth(1), Some("8"), "{told}");
     // Its client does not come back.
-    let (code, told) = sweep(&CRASH.replace("client: { returns_after: 3 ms }", ""), "1..2");
+    let (code, told) = sweep(&CRASH.replace("client: { reconnects_after: 3 ms }", ""), "1..2");
     assert_eq!(code, Some(1), "{told}");
     assert!(told.contains("--seed 2"), "{told}");
     // Nothing is left to strike when the last client is done.
@@ -867,11 +869,11 @@ fn weir(arguments: &[&str]) -> (Option<i32>, String) {
 #[test]
 fn a_world_is_shown_in_part_and_as_a_page() {
     let crash = format!("{SCENARIOS}/crash.yaml");
-    let (code, told) = weir(&["replay", &crash, "--of", "fault", "--to", "30 ms"]);
+    let (code, told) = weir(&["replay", &crash, "--source", "fault", "--to", "30 ms"]);
     let faults: Vec<&str> = told.lines().collect();
     assert_eq!((code, faults.len()), (Some(0), 2), "{told}");
     assert!(faults[1].contains("20.000 ms") && faults[1].contains("crash for 30 ms"), "{told}");
-    let (_, told) = weir(&["replay", &crash, "--of", "grid", "--kind", "restored"]);
+    let (_, told) = weir(&["replay", &crash, "--source", "grid", "--kind", "restored"]);
     assert!(
         told.lines().count() >= 3 && told.lines().all(|line| line.contains("restored")),
         "{told}"

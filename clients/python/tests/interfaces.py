@@ -50,7 +50,7 @@ def result_of(verdict: str, detail: str, x: Any, document: dict[str, Any]) -> Re
         np.asarray(x, float),
         math.inf if absolute is None else absolute,
         bound["kind"],
-        document.get("certainty"),
+        document.get("accuracy_warning"),
         not document.get("undetermined"),
         document.get("rounding_limited", False),
         detail,
@@ -65,7 +65,7 @@ def by_cli(A: Any, b: np.ndarray, **options: Any) -> Result:
         flags = [f"--{name}={value}" for name, value in options.items()]
         command = [find_binary(), "solve", matrix, vector, "--json", "--output", output, *flags]
         report = json.loads(subprocess.run(command, capture_output=True, text=True).stdout)
-        return result_of(report["ended"], report["detail"], scipy.io.mmread(output).ravel(), report)
+        return result_of(report["end_reason"], report["detail"], scipy.io.mmread(output).ravel(), report)
 
 
 def request(target: str, document: Any = None, method: str | None = None) -> bytes:
@@ -124,7 +124,7 @@ def read(system: weir.Live) -> Result:
     session, first = f"sessions/{system.session_id}", None
     while True:
         status = json.loads(request(session))
-        if status["settled"] or "obstacle" in status:
+        if status["settled"] or "unsolvable_reason" in status:
             return _observed(lambda: system)
         first = first or status
         assert status["flops"] - first["flops"] <= 2 * PRODUCTS_MAX * status["nonzeros"], f"livelock: {status}"

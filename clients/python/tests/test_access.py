@@ -25,7 +25,7 @@ class Guarded:
 
     def __init__(self, folder: Path, limits: str) -> None:
         self._file = folder / "access.yaml"
-        self.operator = self.key("operator", "operate")
+        self.operator = self.key("operator", "admin")
         if limits:
             self._file.write_text(self._file.read_text() + f"limits: {limits}\n")
         command = [find_binary(), "serve", "--bind", "127.0.0.1:0", "--store", "none", "--access", str(self._file)]
@@ -36,7 +36,7 @@ class Guarded:
 
     def key(self, name: str, may: str) -> str:
         """A new key, as people make them."""
-        command = [find_binary(), "key", "--name", name, "--may", may, "--add", str(self._file)]
+        command = [find_binary(), "key", "--name", name, "--permissions", may, "--add", str(self._file)]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
     def take_out(self, name: str) -> None:
@@ -82,27 +82,27 @@ def guarded(tmp_path: Path, limits: str) -> Iterator[Guarded]:
 
 def test_a_key_does_what_it_allows_and_the_rest_is_refused_with_the_right_that_it_needs(guarded: Guarded) -> None:
     for key in (None, "weir_x"):
-        with pytest.raises(weir.KeyRefused, match="key"):
+        with pytest.raises(weir.AuthenticationError, match="key"):
             weir.connect(guarded.url, key)
     weir.connect(guarded.url, guarded.key("anna", "solve,change"))
     assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
     with weir.live(2 * np.eye(2), [2, 4]) as ours:
         reader = weir.connect(guarded.url, guarded.key("reader", "read")).attach(ours.session_id)
         assert reader.x.tolist() == [1, 2]
-        with pytest.raises(weir.NotAllowed, match="change") as refused:
+        with pytest.raises(weir.PermissionDenied, match="change") as refused:
             reader.add(0, 1)
-        assert refused.value.needs == "change"
-        with pytest.raises(weir.NotAllowed) as refused:
+        assert refused.value.required_permission == "change"
+        with pytest.raises(weir.PermissionDenied) as refused:
             weir.solve(np.eye(2), [1, 1])
-        assert refused.value.needs == "solve"
+        assert refused.value.required_permission == "solve"
         meter = weir.connect(guarded.url, guarded.key("meter", "change")).attach(ours.session_id)
         meter.set([0, 1], [4, 8])
         meter.add(1, 2)
         assert reader.x == pytest.approx([2, 5], rel=1e-7)
-        with pytest.raises(weir.NotAllowed) as refused:
+        with pytest.raises(weir.PermissionDenied) as refused:
             meter.x  # noqa: B018
-        assert refused.value.needs == "read"
-        with pytest.raises(weir.NotAllowed, match="each entry"):
+        assert refused.value.required_permission == "read"
+        with pytest.raises(weir.PermissionDenied, match="each entry"):
             meter.set(slice(None), 1)
 
 
@@ -134,7 +134,7 @@ def test_systems_and_their_streams_go_on_when_a_token_is_replaced(guarded: Guard
         for _ in range(2):
             tokens.replace()
             # The stream has the token before, so it ends. Nobody asks for more of it yet.
-            wait_until(lambda: guarded.sessions()[0]["listeners"] == 0)
+            wait_until(lambda: guarded.sessions()[0]["subscribers"] == 0)
             for _ in range(3):
                 system.add(0, 2)
                 assert system.x[1] == 2
@@ -170,9 +170,9 @@ def test_a_key_that_is_taken_out_is_refused_wherever_it_is_used(guarded: Guarded
         states = system.states()
         next(states)
         guarded.take_out("anna")
-        with pytest.raises(weir.KeyRefused):
+        with pytest.raises(weir.AuthenticationError):
             system.add(0, 1)
-        with pytest.raises(weir.KeyRefused):
+        with pytest.raises(weir.AuthenticationError):
             list(states)
 
 

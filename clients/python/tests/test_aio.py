@@ -58,4 +58,4 @@ def test_a_cancelled_task_ends_its_solve_on_the_server(server: weir.Server) -> N
             await task
 
     asyncio.run(main())
-    wait_until(lambda: asked(server.url, "status")["sessions"][0].get("end_reason") == "listener_gone")
+    wait_until(lambda: asked(server.url, "status")["sessions"][0].get("end_reason") == "subscriber_disconnected")

@@ -120,7 +120,7 @@ def crash(tmp_path: Path) -> Iterator[Callable[[], None]]:
 
 
 def await_durable(system: weir.Live) -> None:
-    wait_until(lambda: system.server.ask("GET", f"sessions/{system.session_id}")["durability"] == "kept")
+    wait_until(lambda: system.server.ask("GET", f"sessions/{system.session_id}")["durability"] == "durable")
 
 
 def test_add_does_not_overtake_a_lost_set(crash: Callable[[], None]) -> None:

@@ -159,7 +159,7 @@ def test_a_change_that_leaves_no_solution_is_an_error_until_the_next_mends_it() 
         system.add(0, 1)
         with pytest.raises(weir.SolveError, match="no x solves") as refusal:
             system.x  # noqa: B018
-        assert refusal.value.x.shape == (2,) and refusal.value.reason == "singular" and refusal.value.way_out
+        assert refusal.value.x.shape == (2,) and refusal.value.reason == "singular" and refusal.value.hint
         system.add((0, 0), 1)
         np.testing.assert_allclose(system.x, [1, 0], atol=1e-12)
         assert system.undetermined == ()
@@ -298,7 +298,7 @@ def test_what_others_have_changed_is_never_overwritten_or_missed_without_a_word(
         theirs = server.attach(ours.session_id)
         ours.update(A, 2 * b)
         theirs.set((0, 0), 10.0)
-        with pytest.raises(weir.ChangedByOthers, match=r"system.set\("):
+        with pytest.raises(weir.UpdateConflict, match=r"system.set\("):
             ours.add((0, 0), 1.0)
         ours.add((1, 1), 1.0)
         ours.add(0, 1.0)
@@ -306,12 +306,12 @@ def test_what_others_have_changed_is_never_overwritten_or_missed_without_a_word(
         now = np.array([[10.0, 1.0, 0.0], [1.0, 4.0, 0.0], [0.0, 1.0, 5.0]])
         for system in (ours, theirs):
             np.testing.assert_allclose(system.x, np.linalg.solve(now, 2 * b + [1, 0, 0]), atol=1e-7)
-        with pytest.raises(weir.ChangedByOthers, match="weir.live"):
+        with pytest.raises(weir.UpdateConflict, match="weir.live"):
             ours.update(A, b)
         assert ours.x is ours.x
         # What is gone cannot be opened again as it was.
         server.request("DELETE", f"sessions/{ours.session_id}").read()
-        with pytest.raises(weir.ChangedByOthers):
+        with pytest.raises(weir.UpdateConflict):
             ours.add(0, 1.0)
 
 
@@ -322,7 +322,7 @@ def test_an_update_finds_out_that_others_were_there_before(server: weir.Server, 
         ours.add(1, -1.0)
         assert ours.update(A, b) == 0
         server.attach(ours.session_id).set(0, 50.0)
-        with pytest.raises(weir.ChangedByOthers):
+        with pytest.raises(weir.UpdateConflict):
             ours.update(A, b + [0, 0, differs])
 
 

@@ -64,7 +64,7 @@ def test_ctrl_c_ends_a_solve_here_and_on_the_server(server: weir.Server) -> None
     with pytest.raises(KeyboardInterrupt):
         weir.solve(**LONG)
     interrupting.join()
-    wait_until(lambda: asked(server.url, "status")["sessions"][0].get("end_reason") == "listener_gone")
+    wait_until(lambda: asked(server.url, "status")["sessions"][0].get("end_reason") == "subscriber_disconnected")
     assert len(weir.solve(np.eye(2), [1, 2])) == 2
 
 

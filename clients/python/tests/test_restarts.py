@@ -90,7 +90,7 @@ def test_a_shared_server_that_is_killed_on_the_way_counts_each_update_once(share
     steps, kept = Stepping(seed=11), 0
     with weir.live(steps.A, steps.b) as system:
         # What was not yet kept would be opened anew.
-        wait_until(lambda: asked(shared.url, "status")["sessions"][0]["durability"] == "kept")
+        wait_until(lambda: asked(shared.url, "status")["sessions"][0]["durability"] == "durable")
         (session,) = asked(shared.url, "status")["sessions"]
         begins_at = ends = 0
 
@@ -103,7 +103,7 @@ def test_a_shared_server_that_is_killed_on_the_way_counts_each_update_once(share
             # Versions count updates. Of the life before, those that were kept; none if not even its beginning was.
             listening = frames(shared.url, session["session_id"])
             restored = next(frame for frame in listening if frame["type"] == "restored")
-            kept += max(restored["kept_version"] - begins_at, 0)
+            kept += max(restored["durable_version"] - begins_at, 0)
             begins_at = restored["system_version"]
 
         updates = solve_all_steps(system, steps, kill)
@@ -148,13 +148,13 @@ def test_what_others_changed_before_a_restart_is_noticed_after_it(shared: Shared
         theirs = ours.server.attach(ours.session_id)
         ours.add((0, 0), 1)
         (theirs if is_theirs else ours).set(0, 5)
-        wait_until(lambda: asked(shared.url, "status")["sessions"][0]["durability"] == "kept")
+        wait_until(lambda: asked(shared.url, "status")["sessions"][0]["durability"] == "durable")
         shared.end()
         shared.start()
         ours.add((0, 0), 1)
         np.testing.assert_allclose(ours.x, [5 / 3, 1, 1])
         if is_theirs:
-            with pytest.raises(weir.ChangedByOthers):
+            with pytest.raises(weir.UpdateConflict):
                 ours.update(np.eye(3))
         else:
             assert ours.update(np.eye(3)) == 1
@@ -198,7 +198,7 @@ def test_states_go_on_at_a_relay_when_the_owner_dies(join: Callable[..., Shared]
 def test_two_systems_take_turns_on_a_server_that_has_memory_for_one(tmp_path: Path) -> None:
     line = scipy.sparse.diags([-1.0, 2.0, -1.0], [-1, 0, 1], shape=(40, 40))
     A, b = scipy.sparse.kronsum(line, line, format="csc"), np.ones(1600)
-    with Shared(tmp_path, "--max-memory", "2500KiB", "--rests-after", "100ms") as shared:
+    with Shared(tmp_path, "--max-memory", "2500KiB", "--evictable-after", "100ms") as shared:
         with weir.live(A, b, method="direct") as first, weir.live(A, b, method="direct") as second:
             for _ in range(2):
                 b[7] += 1

@@ -147,7 +147,7 @@ def test_the_way_out_of_complex_numbers_leads_out() -> None:
     A, b = np.array([[2, 1j], [0, 1 - 1j]]), np.array([1, 1j])
     with pytest.raises(weir.InvalidSystem) as refusal:
         weir.solve(A, b)
-    matrix, vector = str(refusal.value.way_out).partition(": ")[2].split(" and ")
+    matrix, vector = str(refusal.value.hint).partition(": ")[2].split(" and ")
     names = {"scipy": __import__("scipy"), "numpy": np, "A": sparse.csr_array(A), "b": b}
     x = weir.solve(eval(matrix, names), eval(vector, names)).x
     np.testing.assert_allclose(A @ (x[:2] + 1j * x[2:]), b)
@@ -178,7 +178,7 @@ def test_a_method_that_fails_says_why_and_leaves_what_it_had() -> None:
     A = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(500, 500))
     with pytest.raises(weir.SolveError) as refusal:
         weir.solve(A, np.ones(500), method="cg", preconditioner="none", max_iterations=7)
-    assert refusal.value.reason == "max_iterations" and "max_iterations" in str(refusal.value.way_out)
+    assert refusal.value.reason == "max_iterations" and "max_iterations" in str(refusal.value.hint)
     assert refusal.value.x is not None and 0 < np.linalg.norm(1 - A @ refusal.value.x)
     with pytest.raises(weir.SolveError, match="symmetric") as refusal:
         weir.solve([[1, 2], [0, 1]], [1, 1], method="cg")

@@ -17,7 +17,7 @@ pub fn text(matrix: &str, analysis: &Analysis) -> String {
         text += &entry(&format!("{label:<LABEL_WIDTH$}"), LABEL_WIDTH, &finding);
     }
     text += "\n";
-    for prospect in &analysis.prospects {
+    for prospect in &analysis.suitability {
         let verdict = verdict_text(prospect.verdict);
         let label = format!(
             "{:<LABEL_WIDTH$}{} ",
@@ -92,8 +92,8 @@ fn size(analysis: &Analysis) -> String {
         "{n} by {n}, {} entries ({:.3} %); at most {} in a row, {} in a column",
         grouped(analysis.nonzeros),
         100.0 * analysis.density,
-        grouped(analysis.row_entries_max),
-        grouped(analysis.column_entries_max),
+        grouped(analysis.max_row_entries),
+        grouped(analysis.max_column_entries),
         n = grouped(analysis.order),
     )
 }
@@ -105,7 +105,7 @@ fn symmetry(analysis: &Analysis) -> String {
         None => format!("{pattern}, values equal to the last bit"),
         Some(_) if symmetry.up_to_rounding() => format!(
             "{pattern}, values up to rounding (largest relative difference {:.1e})",
-            symmetry.relative_difference_max
+            symmetry.max_relative_difference
         ),
         Some(first) => format!(
             "{pattern}, values not: ({row}, {col}) is {} and ({col}, {row}) is {}",
@@ -144,9 +144,9 @@ fn dominance(dominance: &Dominance, noun: &str, order: usize) -> String {
             "{kind}: {} of {} {noun}s strictly; smallest gap {} in {noun} {}, relative {}",
             grouped(dominance.strict_lines),
             grouped(order),
-            number(dominance.gap_min),
-            dominance.gap_min_line,
-            number(dominance.relative_gap_min)
+            number(dominance.min_gap),
+            dominance.min_gap_line,
+            number(dominance.min_relative_gap)
         ),
     };
     match dominance.rounding_lines {

@@ -22,8 +22,8 @@ pub struct AccessArguments {
     #[arg(long, value_name = "FILE.yaml", env = "WEIR_ACCESS")]
     access: Option<PathBuf>,
     /// Let everybody who reaches the server do everything, also beyond this machine
-    #[arg(long, env = "WEIR_OPEN", conflicts_with = "access")]
-    open: bool,
+    #[arg(long, env = "WEIR_NO_AUTH", conflicts_with = "access")]
+    no_auth: bool,
     /// A proxy, or a network of them, whose X-Forwarded-For is believed. May be given several times, or with commas
     #[arg(long, value_name = "ADDRESS[/BITS]", env = "WEIR_TRUSTED_PROXY", value_delimiter = ',')]
     pub trusted_proxy: Vec<Proxy>,
@@ -41,10 +41,10 @@ impl AccessArguments {
         storage: Option<&mut (dyn Storage + 'static)>,
     ) -> Result<Option<Arc<Authenticator>>, ExitCode> {
         let key = std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty());
-        if self.open {
+        if self.no_auth {
             if key.is_some() {
                 complain!(
-                    "weir: warning: with --open everybody may do everything, also without WEIR_KEY"
+                    "weir: warning: with --no-auth everybody may do everything, also without WEIR_KEY"
                 );
             }
             return Ok(None);
@@ -53,7 +53,7 @@ impl AccessArguments {
             complain!(
                 "weir: WEIR_KEY has fewer than {KEY_BYTES_MIN} characters, which can be guessed"
             );
-            complain!("      `weir key --name me --may operate` makes a good one");
+            complain!("      `weir key --name me --permissions admin` makes a good one");
             return Err(ExitCode::from(2));
         }
         let source = KeySource { file: self.access.clone(), key };
@@ -65,9 +65,9 @@ impl AccessArguments {
                 "weir: {bound} can be reached from outside this machine, and nobody is named who may use it"
             );
             complain!("      make a key, and start with the file that it is in:");
-            complain!("        weir key --name me --may operate --add access.yaml");
+            complain!("        weir key --name me --permissions admin --add access.yaml");
             complain!("        weir serve --bind {bound} --access access.yaml");
-            complain!("      or let everybody in with --open");
+            complain!("      or let everybody in with --no-auth");
             return Err(ExitCode::from(2));
         }
         let offered = Entropy::system(NodeId::default()).stream("links").random();
@@ -81,7 +81,7 @@ impl AccessArguments {
             let file = self.access.as_deref().unwrap_or(Path::new("WEIR_KEY")).display();
             complain!("weir: {file} does not say who may use the server: {fault}");
             complain!(
-                "      `weir key --name me --may operate --add access.yaml` makes such a file"
+                "      `weir key --name me --permissions admin --add access.yaml` makes such a file"
             );
             ExitCode::from(2)
         })

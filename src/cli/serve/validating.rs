@@ -27,8 +27,8 @@ pub struct ValidatingArguments {
     #[arg(long, value_name = "FILE", env = "WEIR_LEDGER", requires = "validator_key")]
     ledger: Option<PathBuf>,
     /// Memory for this validator's copies of systems, beside --max-memory
-    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_bytes, env = "WEIR_MAX_COPIES")]
-    pub max_copies: u64,
+    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_bytes, env = "WEIR_MAX_REPLICA_MEMORY")]
+    pub max_replica_memory: u64,
 }
 
 impl ValidatingArguments {

@@ -91,8 +91,8 @@ fn options(arguments: &SolveArguments) -> EntriesOptions {
         },
         failure: asked.confidence.map_or(0.0, |confidence| 1.0 - confidence),
         seed: asked.seed,
-        entries_max: asked.touched_max.unwrap_or(u64::MAX),
-        memory_bytes_max: arguments.options.memory_limit.saturating_mul(1 << 20),
+        entries_max: asked.max_touched_entries.unwrap_or(u64::MAX),
+        max_memory_bytes: arguments.options.memory_limit.saturating_mul(1 << 20),
     };
     EntriesOptions { inquiry, time_budget: arguments.options.time_budget.unwrap_or(Duration::MAX) }
 }

@@ -91,8 +91,8 @@ impl Network {
         let is_plain =
             node.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter));
         let node = if is_plain { node } else { format!("'{node}'") };
-        let way_out = format!("hold a node of that part at 0, such as with --ground {node}");
-        (undetermined.told(name), way_out)
+        let hint = format!("hold a node of that part at 0, such as with --ground {node}");
+        (undetermined.told(name), hint)
     }
 
     fn name_of(&self, unknown: u32) -> &str {

@@ -25,8 +25,8 @@ pub struct Timing {
     started: Moment,
     lap: Moment,
     pub read: Duration,
-    pub analyse: Duration,
-    pub set_up: Duration,
+    pub analyze: Duration,
+    pub setup: Duration,
     pub iterate: Duration,
 }
 
@@ -38,8 +38,8 @@ impl Timing {
             started: now,
             lap: now,
             read: Duration::ZERO,
-            analyse: Duration::ZERO,
-            set_up: Duration::ZERO,
+            analyze: Duration::ZERO,
+            setup: Duration::ZERO,
             iterate: Duration::ZERO,
         }
     }
@@ -54,8 +54,8 @@ impl Timing {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct Seconds {
     read: f64,
-    analyse: f64,
-    set_up: f64,
+    analyze: f64,
+    setup: f64,
     iterate: f64,
     /// From the start of the program to the end of the solve, checks included.
     total: f64,
@@ -104,9 +104,9 @@ pub struct Report {
     changes: Vec<String>,
     pub converged: bool,
     /// `converged`, or why not.
-    ended: &'static str,
+    end_reason: &'static str,
     detail: String,
-    way_out: Option<String>,
+    hint: Option<String>,
     iterations: u64,
     tolerance: f64,
     /// `‖b − A x‖₂`, computed from the `x` that was written.
@@ -115,7 +115,7 @@ pub struct Report {
     /// Of `‖x* − x‖∞`.
     error_bound: Option<Bound>,
     /// Where fewer than three digits of `x` are certain.
-    certainty: Option<String>,
+    accuracy_warning: Option<String>,
     /// Whether rounding errors keep the residual above the tolerance.
     rounding_limited: bool,
     /// What a singular matrix leaves open.
@@ -124,7 +124,7 @@ pub struct Report {
     #[serde(skip)]
     parts: Vec<(String, String)>,
     /// Parts beyond those.
-    undetermined_more: usize,
+    undetermined_omitted: usize,
     memory_bytes: Option<u64>,
     seconds: Option<Seconds>,
     pub output: Option<String>,
@@ -170,19 +170,19 @@ impl Report {
             preparations: vec![],
             changes: vec![],
             converged: false,
-            ended: "refused",
+            end_reason: "rejected",
             detail: String::new(),
-            way_out: None,
+            hint: None,
             iterations: 0,
             tolerance: options.tolerance,
             residual_norm: None,
             relative_residual: None,
             error_bound: None,
-            certainty: None,
+            accuracy_warning: None,
             rounding_limited: false,
             undetermined: vec![],
             parts: vec![],
-            undetermined_more: 0,
+            undetermined_omitted: 0,
             memory_bytes: None,
             seconds: None,
             output: None,
@@ -205,12 +205,12 @@ impl Report {
             Some(if rhs_norm > 0.0 { residual_norm / rhs_norm } else { residual_norm });
         let accuracy = solver.solution().accuracy;
         self.error_bound = Some(Bound::of(accuracy.error_bound));
-        self.certainty.clone_from(&accuracy.certainty);
+        self.accuracy_warning.clone_from(&accuracy.accuracy_warning);
         self.rounding_limited = accuracy.rounding_limited;
         self.parts =
-            accuracy.undetermined.iter().map(|part| (part.to_string(), part.way_out())).collect();
+            accuracy.undetermined.iter().map(|part| (part.to_string(), part.hint())).collect();
         self.undetermined = accuracy.undetermined;
-        self.undetermined_more = accuracy.undetermined_more;
+        self.undetermined_omitted = accuracy.undetermined_omitted;
         self.memory_bytes = Some(solver.memory_bytes());
         self.note_ending(&driven.ending);
     }
@@ -226,9 +226,8 @@ impl Report {
         self.parts = self.undetermined.iter().map(|part| network.told(part)).collect();
         let unheld = self.undetermined.iter().position(|part| !part.is_balanced());
         if let Some(part) = unheld {
-            let (detail, way_out) = self.parts[part].clone();
-            (self.detail, self.way_out) =
-                (format!("no potentials solve it: {detail}"), Some(way_out));
+            let (detail, hint) = self.parts[part].clone();
+            (self.detail, self.hint) = (format!("no potentials solve it: {detail}"), Some(hint));
         }
         self.potentials = network.potentials(x);
     }
@@ -237,19 +236,19 @@ impl Report {
         match ending {
             Ending::Converged => {
                 self.converged = true;
-                self.ended = "converged";
+                self.end_reason = "converged";
             }
             Ending::Stopped(error) => {
-                self.ended = error.kind().code();
+                self.end_reason = error.kind().code();
                 self.detail = error.to_string();
-                self.way_out = error.hint().map(str::to_owned);
+                self.hint = error.hint().map(str::to_owned);
             }
             Ending::TimeBudget(budget) => {
-                self.ended = "time_budget";
+                self.end_reason = "time_budget";
                 self.detail = format!("the time budget of {} is spent", seconds(*budget));
             }
             Ending::Interrupted => {
-                self.ended = "interrupted";
+                self.end_reason = "interrupted";
                 self.detail = "it was interrupted".to_owned();
             }
         }
@@ -264,8 +263,8 @@ impl Report {
         timing.lap();
         self.seconds = Some(Seconds {
             read: timing.read.as_secs_f64(),
-            analyse: timing.analyse.as_secs_f64(),
-            set_up: timing.set_up.as_secs_f64(),
+            analyze: timing.analyze.as_secs_f64(),
+            setup: timing.setup.as_secs_f64(),
             iterate: timing.iterate.as_secs_f64(),
             total: timing.lap.since(timing.started).as_secs_f64(),
         });
@@ -276,7 +275,7 @@ impl Report {
         format!(
             "x of A x = b for {}: {}, relative residual {:.3e}, {} after {} iterations",
             self.matrix,
-            self.ended,
+            self.end_reason,
             self.relative_residual.unwrap_or(f64::NAN),
             self.method,
             self.iterations
@@ -303,16 +302,16 @@ impl Report {
         self.preparations.iter().for_each(|preparation| line("set-up", preparation));
         self.changes.iter().for_each(|change| line("changed", change));
         line(&self.verdict(), &self.result_line());
-        if let Some(way_out) = &self.way_out {
-            line("way out", way_out);
+        if let Some(hint) = &self.hint {
+            line("way out", hint);
         }
         let told = self.undetermined.iter().zip(&self.parts);
         let balanced = told.filter(|(part, _)| part.is_balanced());
-        for (_, (part, way_out)) in balanced.clone().take(PARTS_TOLD_MAX) {
+        for (_, (part, hint)) in balanced.clone().take(PARTS_TOLD_MAX) {
             line("one of many", part);
-            line("", &format!("for one solution, {way_out}"));
+            line("", &format!("for one solution, {hint}"));
         }
-        match (balanced.count() + self.undetermined_more).saturating_sub(PARTS_TOLD_MAX) {
+        match (balanced.count() + self.undetermined_omitted).saturating_sub(PARTS_TOLD_MAX) {
             0 => {}
             more => line("", &format!("and {more} more such parts")),
         }
@@ -321,8 +320,8 @@ impl Report {
                 format!("every entry of x is within {absolute:.2e} of the solution: {kind}");
             line("error bound", &bound);
         }
-        if let Some(certainty) = &self.certainty {
-            line("accuracy", certainty);
+        if let Some(accuracy_warning) = &self.accuracy_warning {
+            line("accuracy", accuracy_warning);
         }
         if let Some(seconds) = &self.seconds {
             line("time", &seconds.to_line());
@@ -410,8 +409,8 @@ impl Seconds {
             |name: &str, value: f64| format!("{name} {}", seconds(Duration::from_secs_f64(value)));
         [
             part("read", self.read),
-            part("analyse", self.analyse),
-            part("set up", self.set_up),
+            part("analyze", self.analyze),
+            part("set up", self.setup),
             part("iterate", self.iterate),
             part("in all", self.total),
         ]

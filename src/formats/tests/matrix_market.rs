@@ -222,7 +222,7 @@ fn other_kinds_of_files_are_named_with_what_to_do() {
     tar[..9].copy_from_slice(b"A/A.mtx\0\0");
     tar[257..262].copy_from_slice(b"ustar");
     tar.extend_from_slice(GENERAL.as_bytes());
-    for (bytes, named, way_out) in [
+    for (bytes, named, hint) in [
         (&b"MATLAB 5.0 MAT-file, Platform: GLNXA64"[..], "MATLAB", "loadmat"),
         (b"\x7fELF\x02\x01\x01\0\0", "binary file", "Matrix Market"),
         (b"\x89HDF\r\n\x1a\n", "HDF5", "mmwrite"),
@@ -236,7 +236,7 @@ fn other_kinds_of_files_are_named_with_what_to_do() {
             read_rhs(bytes, 1).unwrap_err(),
         ] {
             let message = error.to_string();
-            assert!(message.contains(named) && message.contains(way_out), "{message}");
+            assert!(message.contains(named) && message.contains(hint), "{message}");
         }
     }
 }

@@ -361,7 +361,7 @@ impl Authenticator {
         };
         let Some(credential) = credential else {
             let detail = "the request has neither key nor token";
-            let problem = Problem::new(ProblemKind::NoCredentials, detail);
+            let problem = Problem::new(ProblemKind::AuthenticationRequired, detail);
             return (Err(problem.with_way_out("send `Authorization: Bearer KEY`")), standing);
         };
         if let Some(found) = found {
@@ -431,7 +431,7 @@ impl Authenticator {
 
 /// Whose limits hold for a request or stream: those of nobody where the caller has none.
 fn whose(limits: Limits, pass: Option<&Pass>, address: Option<&Subject>) -> Vec<(Subject, Limit)> {
-    if pass.is_some_and(|pass| pass.caller.may(Right::Operate)) {
+    if pass.is_some_and(|pass| pass.caller.may(Right::Admin)) {
         return vec![];
     }
     let Some(pass) = pass else {

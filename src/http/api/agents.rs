@@ -31,7 +31,7 @@ pub const JOIN_SWARM: Endpoint = Endpoint {
             )
             .body_of::<JoinRequest>("application/json")
             .json::<Joined>(200, "The agent has joined")
-            .problems(&[AgentConflict, TooManyAgents, AgentsFixed])
+            .problems(&[AgentConflict, TooManyAgents, AgentListReadOnly])
     },
 };
 
@@ -85,7 +85,7 @@ pub const REMOVE_AGENT: Endpoint = Endpoint {
             .named("removeAgent", Tag::Costs, "Remove an agent")
             .description("Its values stay in their sessions until they are withdrawn.")
             .response(204, "No agent has this name any longer")
-            .problems(&[ProblemKind::AgentsFixed, ProblemKind::NotFound])
+            .problems(&[ProblemKind::AgentListReadOnly, ProblemKind::NotFound])
     },
 };
 

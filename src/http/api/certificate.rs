@@ -42,7 +42,7 @@ pub const GET_CERTIFICATE: Endpoint = Endpoint {
             .flag("include_solution", "Whether it includes its `x`.")
             .json::<Certificate>(200, "The certificate")
             .problems(&[InvalidQuery, UnknownSession, NotAcceptable, NotCertified, SessionEnded])
-            .problems(&[NoQuorum, SolutionNotReady, Busy, TooManySessions, ServerMemory])
+            .problems(&[NoQuorum, SolutionNotReady, Busy, TooManySessions, InsufficientMemory])
     },
 };
 
@@ -72,8 +72,11 @@ pub async fn certify(
 ) -> Result<Certification, HttpProblem> {
     let outcome = access.node.certify(session, request).await.map_err(HttpProblem::from);
     let is_late = matches!(&outcome, Err(it) if it.0.kind == ProblemKind::SolutionNotReady);
-    let obstacle =
-        if is_late { access.node.at_least(None).status(session).await?.obstacle } else { None };
+    let obstacle = if is_late {
+        access.node.at_least(None).status(session).await?.unsolvable_reason
+    } else {
+        None
+    };
     access.confirm().await?;
     obstacle.map_or(outcome, |obstacle| Err(unsolved(&obstacle).into()))
 }
@@ -84,10 +87,12 @@ fn unsolved(obstacle: &str) -> Problem {
         .with_way_out("change the system so that it can be solved")
 }
 
-fn no_quorum(Certification { signed, quorum, witnesses, .. }: &Certification) -> Problem {
-    let others = witnesses.iter().filter(|witness| witness.said != Said::Confirmed);
+fn no_quorum(
+    Certification { signed, quorum, validators: witnesses, .. }: &Certification,
+) -> Problem {
+    let others = witnesses.iter().filter(|witness| witness.outcome != Said::Confirmed);
     let others: Vec<_> =
-        others.map(|it| format!("{} {}", it.validator, it.said.predicate())).collect();
+        others.map(|it| format!("{} {}", it.validator, it.outcome.predicate())).collect();
     let (validators, others) = (witnesses.len(), others.join("; "));
     let detail =
         format!("{signed} of {validators} validators have signed, and it takes {quorum}: {others}");

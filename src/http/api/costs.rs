@@ -57,7 +57,7 @@ pub const CHANGE_COSTS: Endpoint = Endpoint {
     path: "/api/v1/sessions/{id}/costs",
     access: AccessRule::needs(Right::Change).without_rate_limit(),
     handler: |route| route.to(of_session),
-    operation: |operation| describe(operation.named("changeCosts", Tag::Costs, "Change costs")),
+    operation: |operation| describe(operation.named("updateCosts", Tag::Costs, "Change costs")),
 };
 
 pub const CHANGE_COSTS_ANYWHERE: Endpoint = Endpoint {
@@ -67,7 +67,7 @@ pub const CHANGE_COSTS_ANYWHERE: Endpoint = Endpoint {
     handler: |route| route.to(of_any_session),
     operation: |operation| {
         describe(operation)
-            .named("changeCostsAnywhere", Tag::Costs, "Change costs of several sessions")
+            .named("updateSwarmCosts", Tag::Costs, "Change costs of several sessions")
             .query(
                 "session_id",
                 "The session of all updates. Without it, each names its own session or a feed.",
@@ -85,7 +85,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
     const LINES: &str = "One `CostUpdate` or `CostReport` per line.";
     let name = json!({ "type": "string", "minLength": 1, "maxLength": NAME_BYTES_MAX });
     let sequence = json!({ "type": "integer", "minimum": 0 });
-    let acknowledge = json!({ "type": "string", "enum": ["each", "refused"], "default": "each" });
+    let acknowledge = json!({ "type": "string", "enum": ["each", "rejected"], "default": "each" });
     let arrays = json!({ "type": "string", "format": "binary", "description": ARRAYS });
     operation
         .description(
@@ -108,9 +108,9 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
         .body("application/x-npz", arrays)
         .json::<CostResponse>(200, "The update was accepted, or the outcomes of an array or a stream")
         .content_of::<CostStreamLine>(200, "application/x-ndjson")
-        .problems(&[InvalidQuery, UnknownSession, InvalidCosts, StaleCosts, UpdateNameTaken])
-        .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyChanges, TooManySessions])
-        .problems(&[ServerMemory, OutcomeUnknown, ReportedCosts, UnknownAgent, InvalidSignature])
+        .problems(&[InvalidQuery, UnknownSession, InvalidCosts, StaleCosts, IdempotencyConflict])
+        .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+        .problems(&[InsufficientMemory, OutcomeUnknown, ReportedCosts, UnknownAgent, InvalidSignature])
         .problems(&[AgentConflict, TooManyAgents])
 }
 
@@ -231,7 +231,7 @@ async fn answer_one(
     await_solved(access, &addressed, &mut answers).await;
     let mut body = vec![];
     for (receipt, answer) in answers {
-        if let CostAnswer::Refused(problem) = answer {
+        if let CostAnswer::Rejected(problem) = answer {
             return Err(HttpProblem(problem));
         }
         write_answer(&mut body, None, &receipt, &answer);

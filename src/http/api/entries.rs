@@ -51,10 +51,16 @@ pub const GET_ENTRIES: Endpoint = Endpoint {
             .body_of::<EntriesUpload>("multipart/form-data")
             .body_example("multipart/form-data", parts)
             .json::<EntriesDocument>(200, "The entries")
-            .problems(&[UnknownSession, NotLive, SessionEnded, TooManyChanges, TooManySessions])
-            .problems(&[ServerMemory, InvalidSystem, UnsuitableMethod, IterationLimit, Breakdown])
+            .problems(&[UnknownSession, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+            .problems(&[
+                InsufficientMemory,
+                InvalidSystem,
+                UnsuitableMethod,
+                IterationLimit,
+                Breakdown,
+            ])
             .problems(&[Indefinite, Diverged, Stagnated, Singular, PrecisionLimit])
-            .problems(&[UnsuitedPreconditioner, MemoryBudget, Corrupted])
+            .problems(&[UnsuitablePreconditioner, MemoryBudget, Corrupted])
     },
 };
 
@@ -142,7 +148,7 @@ fn answered(
 ) -> Result<Vec<u8>, InquiryFault> {
     let PreparedEntries { system, entries, mut options, warnings } = prepared;
     let EntriesOptions { inquiry, .. } = &mut options;
-    inquiry.memory_bytes_max = inquiry.memory_bytes_max.min(methods_bytes);
+    inquiry.max_memory_bytes = inquiry.max_memory_bytes.min(methods_bytes);
     let started = clock.now();
     let elapsed = || clock.now().since(started);
     let is_wanted = || !is_unwanted.load(Ordering::Relaxed);

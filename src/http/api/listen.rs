@@ -53,7 +53,7 @@ pub const LISTEN: Endpoint = Endpoint {
             .parameter(last_event)
             .response(204, "The session has ended, and no frame was missed")
             .problems(&[InvalidQuery, UnknownSession, NotAcceptable, TooManyStreams])
-            .problems(&[TooManySessions, ServerMemory, SolutionNotReady])
+            .problems(&[TooManySessions, InsufficientMemory, SolutionNotReady])
     },
 };
 
@@ -83,7 +83,7 @@ async fn listen(
                     ProblemKind::Draining
                         | ProblemKind::OwnerUnreachable
                         | ProblemKind::LeaseExpired
-                        | ProblemKind::ServerMemory
+                        | ProblemKind::InsufficientMemory
                         | ProblemKind::TooManySessions
                 ) =>
         {

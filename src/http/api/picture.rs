@@ -31,7 +31,7 @@ pub const GET_PICTURE: Endpoint = Endpoint {
             .reads_your_writes()
             .json::<PictureDocument>(200, "Positions and edges")
             .problems(&[UnknownSession, NotAcceptable, SessionEnded, SolutionNotReady, Busy])
-            .problems(&[TooManySessions, ServerMemory])
+            .problems(&[TooManySessions, InsufficientMemory])
     },
 };
 

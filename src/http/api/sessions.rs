@@ -136,7 +136,7 @@ pub const GET_RESIDUALS: Endpoint = Endpoint {
             .description("The residual norms of the last 1,000 states, and their trend.")
             .reads_your_writes()
             .json::<ResidualCourse>(200, "The history")
-            .problems(&[UnknownSession, NotAcceptable, TooManySessions, ServerMemory])
+            .problems(&[UnknownSession, NotAcceptable, TooManySessions, InsufficientMemory])
     },
 };
 
@@ -164,7 +164,7 @@ pub const DELETE_SESSION: Endpoint = Endpoint {
             .named("deleteSession", Tag::Sessions, "End a session")
             .description("The session is deleted. Its subscribers get an `end` frame.")
             .response(204, "The session no longer exists")
-            .problems(&[ProblemKind::UnknownSession, ProblemKind::ForeignOrigin])
+            .problems(&[ProblemKind::UnknownSession, ProblemKind::OriginNotAllowed])
     },
 };
 
@@ -190,12 +190,12 @@ pub const CREATE_LINK: Endpoint = Endpoint {
                  or token that created it.",
             )
             .query(
-                "valid_s",
+                "expires_in_s",
                 &format!("Its lifetime in seconds; {LINK_VALID_S} by default."),
                 json!({ "type": "integer", "minimum": 1, "maximum": LINK_VALID_S_MAX }),
             )
             .json::<SessionLink>(201, "The link")
-            .problems(&[UnknownSession, NotAcceptable, InvalidQuery, ForeignOrigin])
+            .problems(&[UnknownSession, NotAcceptable, InvalidQuery, OriginNotAllowed])
     },
 };
 
@@ -205,14 +205,14 @@ async fn link(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let (mut faults, mut valid_s) = (Faults::default(), LINK_VALID_S);
+    let (mut faults, mut expires_in_s) = (Faults::default(), LINK_VALID_S);
     for (name, value) in query_pairs(&request) {
         let range = 1..=LINK_VALID_S_MAX;
         match value.parse().ok().filter(|value| range.contains(value)) {
-            _ if name != "valid_s" => {
-                faults.push(Fault::of_unknown_parameter(&name, "`valid_s`"));
+            _ if name != "expires_in_s" => {
+                faults.push(Fault::of_unknown_parameter(&name, "`expires_in_s`"));
             }
-            Some(value) => valid_s = value,
+            Some(value) => expires_in_s = value,
             None => {
                 let expected = format!("seconds from 1 to {LINK_VALID_S_MAX}");
                 faults.push(Fault::of_parameter(&name, &expected, &value));
@@ -225,7 +225,7 @@ async fn link(
     let session = session_of(&path)?;
     access.authorize()?;
     let status = access.node.status(session).await?;
-    let link = access.link(session, &status.tenant, Duration::from_secs(valid_s));
+    let link = access.link(session, &status.tenant, Duration::from_secs(expires_in_s));
     let expires_at = link.as_ref().map(|(_, expires_s)| Timestamp {
         unix_microseconds: i64::try_from(*expires_s).unwrap_or(0) * 1_000_000,
     });
@@ -258,11 +258,11 @@ async fn node_status(request: HttpRequest, access: Access) -> Result<HttpRespons
         Err(NodeError::Forbidden(_)) => None,
         status => Some(status?),
     };
-    let Listing { sessions, silent_nodes } = access.node.list(LISTED_MAX).await?;
-    let silent_nodes = silent_nodes.iter().map(ToString::to_string).collect();
+    let Listing { sessions, unreachable_nodes } = access.node.list(LISTED_MAX).await?;
+    let unreachable_nodes = unreachable_nodes.iter().map(ToString::to_string).collect();
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(NodeOverview {
         node,
         sessions,
-        silent_nodes,
+        unreachable_nodes,
     }))
 }

@@ -83,7 +83,7 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
             .header(200, "weir-settled", "Whether `x` is solved.", json!({ "type": "boolean" }))
             .header(200, "weir-system-version", "The version of the system.", version)
             .problems(&[InvalidQuery, UnknownSession, UnknownIndex, SolutionNotReady])
-            .problems(&[NotAcceptable, TooManySessions, ServerMemory])
+            .problems(&[NotAcceptable, TooManySessions, InsufficientMemory])
     },
 };
 
@@ -177,18 +177,18 @@ fn headed(reading: &Reading, is_settled: bool) -> HttpResponseBuilder {
         if let Some(accuracy) = &state.accuracy {
             let Accuracy {
                 error_bound,
-                certainty,
+                accuracy_warning,
                 rounding_limited,
                 undetermined,
-                undetermined_more,
+                undetermined_omitted,
             } = accuracy;
-            if let Some(certainty) = certainty {
-                response.insert_header(("weir-certainty", certainty.as_str()));
+            if let Some(certainty) = accuracy_warning {
+                response.insert_header(("weir-accuracy-warning", certainty.as_str()));
             }
             if *rounding_limited {
                 response.insert_header(("weir-rounding-limited", "true"));
             }
-            let parts = undetermined.len() + undetermined_more;
+            let parts = undetermined.len() + undetermined_omitted;
             response
                 .insert_header(("weir-error-bound", error_bound.absolute.to_string()))
                 .insert_header(("weir-error-bound-kind", error_bound.kind.as_str()))
@@ -219,7 +219,7 @@ fn document(reading: &Reading, settled: bool, indices: Option<Vec<u32>>) -> Solu
         system_version: status.system_version,
         settled_version: status.settled_version,
         end_reason: status.end_reason,
-        obstacle: status.obstacle.as_deref(),
+        unsolvable_reason: status.unsolvable_reason.as_deref(),
         iteration: status.iteration,
         unknowns: status.unknowns,
         residual: state.as_ref().map(|state| Residual {

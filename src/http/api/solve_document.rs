@@ -22,7 +22,7 @@ struct Told {
     method: Option<(MethodName, PreconditionerName)>,
     warnings: Vec<Warning>,
     solution: Option<Solution>,
-    way_out: Option<String>,
+    hint: Option<String>,
     end: Option<End>,
 }
 
@@ -86,7 +86,7 @@ impl Told {
                 self.method = Some((made.effect.method, made.effect.preconditioner))
             }
             FrameBody::Solution(solution) => self.solution = Some(solution.clone()),
-            FrameBody::Error { problem: error } => self.way_out.clone_from(&error.way_out),
+            FrameBody::Error { problem: error } => self.hint.clone_from(&error.hint),
             FrameBody::End(end) => self.end = Some(end.clone()),
             _ => {}
         }
@@ -101,7 +101,7 @@ impl Told {
             converged: end.reason == EndReason::Converged,
             end_reason: end.reason,
             detail: &end.detail,
-            way_out: self.way_out.as_deref().or_else(|| way_out_of_limit(end.reason)),
+            hint: self.hint.as_deref().or_else(|| way_out_of_limit(end.reason)),
             method,
             preconditioner,
             iterations: end.iterations,

@@ -60,7 +60,7 @@ pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
         .body_of::<SystemUpload>("multipart/form-data")
         .body_example("multipart/form-data", parts)
         .problems(&[InvalidQuery, InvalidSystem, UnsuitableMethod, TooManySessions])
-        .problems(&[ServerMemory, TooManyFeeds])
+        .problems(&[InsufficientMemory, TooManyFeeds])
 }
 
 async fn solve_stream(

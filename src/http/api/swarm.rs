@@ -45,14 +45,14 @@ async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, Htt
         });
         [describe(own, sessions, true)].into_iter().chain(others).collect()
     });
-    let refused_links = sessions.and(access.node.refused_links());
+    let rejected_links = sessions.and(access.node.rejected_links());
     let (validators, contradictions) = (access.node.validators(), access.node.contradictions());
-    let status = SwarmStatus { nodes, validators, contradictions, refused_links, outdated_ms };
+    let status = SwarmStatus { nodes, validators, contradictions, rejected_links, outdated_ms };
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
 }
 
-fn describe(peer: Peer, sessions: Option<usize>, asked: bool) -> SwarmNode {
+fn describe(peer: Peer, sessions: Option<usize>, is_self: bool) -> SwarmNode {
     let Peer { address, host, lease_left, .. } = peer;
-    let lease_left_ms = lease_left.as_millis() as u64;
-    SwarmNode { address: address.to_string(), host, sessions, lease_left_ms, asked }
+    let lease_remaining_ms = lease_left.as_millis() as u64;
+    SwarmNode { address: address.to_string(), host, sessions, lease_remaining_ms, is_self }
 }

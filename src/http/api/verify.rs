@@ -40,8 +40,8 @@ pub const VERIFY: Endpoint = Endpoint {
             .reads_your_writes()
             .body_of::<request::VerifyRequest>("application/json")
             .json::<VerifyAnswer>(200, "The result")
-            .problems(&[UnknownSession, NotLive, SessionEnded, TooManyChanges, TooManySessions])
-            .problems(&[ServerMemory, NotCertified, SolutionNotReady])
+            .problems(&[UnknownSession, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+            .problems(&[InsufficientMemory, NotCertified, SolutionNotReady])
     },
 };
 

@@ -27,7 +27,7 @@ pub struct AllowedOrigins {
 }
 
 impl AllowedOrigins {
-    /// `asked` is the authority that the request was sent to.
+    /// `is_self` is the authority that the request was sent to.
     fn allows(&self, origin: &HeaderValue, asked: Option<&str>) -> bool {
         let Ok(origin) = origin.to_str() else { return false };
         // Pages that this server itself sent may use it. The name was found to be its own before.
@@ -86,7 +86,7 @@ pub async fn refuse_foreign_changes<B: MessageBody + 'static>(
     if !reads && foreign {
         let problem = HttpProblem::from(
             Problem::new(
-                ProblemKind::ForeignOrigin,
+                ProblemKind::OriginNotAllowed,
                 "the request comes from a page of another site",
             )
             .with_way_out("start the server with `--cors-origin` naming that site"),

@@ -72,7 +72,7 @@ pub async fn refuse_unknown_hosts<B: MessageBody + 'static>(
     }
     let detail = "this server does not go by the name that the request asks for";
     let problem = HttpProblem::from(
-        Problem::new(ProblemKind::UnknownHost, detail)
+        Problem::new(ProblemKind::HostNotAllowed, detail)
             .with_way_out("start the server with `--allow-host` naming it, or ask for `localhost`"),
     );
     Ok(request.into_response(problem.error_response()).map_into_right_body())

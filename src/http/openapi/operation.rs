@@ -71,8 +71,8 @@ impl<'c> Operation<'c> {
     ) -> Self {
         use ProblemKind::*;
         let mut operation = Self { json: json!({}), problems: vec![], components }
-            .problems(&[HttpsRequired, UnknownHost, Internal, Draining, StoreUnavailable])
-            .problems(&[SessionElsewhere, OwnerUnreachable, LeaseExpired]);
+            .problems(&[HttpsRequired, HostNotAllowed, Internal, Draining, StoreUnavailable])
+            .problems(&[NotSessionOwner, OwnerUnreachable, LeaseExpired]);
         if access.is_authenticated {
             let key = json!({ "key": access.right.as_slice() });
             // A link replaces the key for reading its session.
@@ -80,7 +80,7 @@ impl<'c> Operation<'c> {
             let security = if takes_link { json!([key, { "link": [] }]) } else { json!([key]) };
             operation = operation
                 .extension("security", security)
-                .problems(&[NoCredentials, InvalidCredentials, InsufficientRights])
+                .problems(&[AuthenticationRequired, InvalidCredentials, InsufficientPermissions])
                 .problems(&[QuotaExceeded, IssuerUnavailable]);
         }
         let (name, description, schema) = match path.split(['{', '}']).nth(1) {
@@ -176,7 +176,7 @@ impl<'c> Operation<'c> {
         self.json["requestBody"]["required"] = true.into();
         self.json["requestBody"]["content"][media_type]["schema"] = schema;
         self.problems(&[MalformedBody, InvalidRequest, UnsupportedMediaType, NotAcceptable])
-            .problems(&[BodyTooLarge, BodyTimeout, Busy, ForeignOrigin])
+            .problems(&[BodyTooLarge, BodyTimeout, Busy, OriginNotAllowed])
     }
 
     /// Adds a form of the request body whose schema is derived from `T`.

@@ -83,7 +83,7 @@ impl BodyKind {
         }
     }
 
-    fn way_out(self) -> &'static str {
+    fn hint(self) -> &'static str {
         match self {
             Self::Json => "application/json (may be gzip)",
             Self::Lines => "application/x-ndjson (one JSON text a line)",
@@ -240,7 +240,7 @@ pub fn kind_of(
     taken: &[BodyKind],
 ) -> Result<(BodyKind, BodyEncoding), Problem> {
     let unsupported = |detail: String| {
-        let ways: Vec<&str> = taken.iter().map(|kind| kind.way_out()).collect();
+        let ways: Vec<&str> = taken.iter().map(|kind| kind.hint()).collect();
         Problem::new(ProblemKind::UnsupportedMediaType, detail)
             .with_way_out(format!("send {}", ways.join(", or ")))
     };

@@ -74,7 +74,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
         )
         .query_fields::<Options>(|name| name == "flush_interval_ms")
         .response(101, "The socket is open")
-        .problems(&[InvalidQuery, ForeignOrigin, UpgradeRequired])
+        .problems(&[InvalidQuery, OriginNotAllowed, UpgradeRequired])
         .extension("x-websocket-messages", messages)
 }
 

@@ -70,8 +70,8 @@ impl FeedHub {
     ) -> Self {
         let (clock, time_to_live) = (&environment.clock, session_duration_max + GRACE);
         let kept = storage.and_then(|storage| storage.feeds(clock, time_to_live));
-        let standing =
-            storage.map(|_| if kept.is_some() { Persistence::Kept } else { Persistence::NotKept });
+        let standing = storage
+            .map(|_| if kept.is_some() { Persistence::Durable } else { Persistence::NotDurable });
         let entries =
             kept.unwrap_or_else(|| Box::new(LocalFeeds::new(clock.clone(), time_to_live, None)));
         let log = Log { entries, names: environment.entropy.stream("names in feeds") };

@@ -16,7 +16,7 @@ use crate::node::relay::{Failure, Relay};
 use crate::policy::access::Right;
 use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::EndReason;
-use crate::runtime::event::{Event, ListenerLeft};
+use crate::runtime::event::{Event, SubscriberLeft};
 use crate::runtime::mistake::Mistake;
 use crate::runtime::tasks::first_of;
 use crate::session::messages::{OpenRefused, SessionHandle, Subscribe};
@@ -169,11 +169,11 @@ impl Relay {
             pending().await
         };
         let cause =
-            first_of(passed_on, until_it_has_gone(&watch, environment, self.config.stall_limit))
+            first_of(passed_on, until_it_has_gone(&watch, environment, self.config.stall_timeout))
                 .await;
-        if cause == ListenerLeft::Stalled {
+        if cause == SubscriberLeft::Stalled {
             let subscription = SubscriptionId::RELAYED;
-            environment.recorder.record(Event::ListenerLeft { session, subscription, cause });
+            environment.recorder.record(Event::SubscriberLeft { session, subscription, cause });
         }
     }
 

@@ -123,7 +123,7 @@ impl Relay {
             self.endpoint
                 .environment
                 .recorder
-                .record(Event::ValidatorUnproven { peer: peer.address.socket });
+                .record(Event::ValidatorUnverified { peer: peer.address.socket });
         }
     }
 

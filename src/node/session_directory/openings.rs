@@ -76,7 +76,7 @@ impl SessionDirectory {
             OpenRefused::Overloaded(_) => "overloaded",
             OpenRefused::Draining => "draining",
         };
-        self.environment.recorder.record(Event::SessionRefused { reason });
+        self.environment.recorder.record(Event::SessionRejected { reason });
         Err(NotOpened { refused, open: Some(open) })
     }
 
@@ -101,7 +101,7 @@ impl SessionDirectory {
             listener,
             restored,
             checkpoint,
-            solver_bytes_max: self.capacity.memory_bytes_max.saturating_sub(taken_bytes),
+            solver_bytes_max: self.capacity.max_memory_bytes.saturating_sub(taken_bytes),
         };
         let handle = Arc::new((self.start_session)(seed));
         self.openings += 1;
@@ -174,10 +174,10 @@ impl SessionDirectory {
     }
 
     fn out_of_room(&self, needed_bytes: u64) -> OpenRefused {
-        let limit_bytes = self.capacity.memory_bytes_max;
+        let limit_bytes = self.capacity.max_memory_bytes;
         let free_bytes = limit_bytes.saturating_sub(self.memory_bytes);
         OpenRefused::Overloaded(match needed_bytes <= free_bytes {
-            true => Overload::Sessions { limit: self.capacity.running_sessions_max },
+            true => Overload::Sessions { limit: self.capacity.max_running_sessions },
             false => Overload::Memory { needed_bytes, free_bytes, limit_bytes },
         })
     }

@@ -68,7 +68,7 @@ impl SessionDirectory {
         let travellers = entry.parking.take().unwrap_or_default();
         let Entry { stopped_at_bytes, is_deleted, .. } = *entry;
         let memory_bytes = (parked.status.memory_usage_mb * 1e6) as u64;
-        self.environment.recorder.record(Event::SessionParked { session, memory_bytes });
+        self.environment.recorder.record(Event::SessionEvicted { session, memory_bytes });
         self.forget(session);
         if is_deleted {
             // It had left by itself when it was told.
@@ -78,7 +78,7 @@ impl SessionDirectory {
         let expires = self.environment.clock.now().after(expires_after);
         // It is not read again before a node has room for what it had grown to.
         let no_room = stopped_at_bytes.map(|needed_bytes| {
-            let limit_bytes = self.capacity.memory_bytes_max;
+            let limit_bytes = self.capacity.max_memory_bytes;
             let free_bytes = limit_bytes.saturating_sub(self.memory_bytes);
             let overload = Overload::Memory { needed_bytes, free_bytes, limit_bytes };
             NoRoom { tenant: status.tenant.clone(), needed_bytes, overload }

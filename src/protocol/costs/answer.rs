@@ -22,7 +22,7 @@ pub enum CostAnswer {
     /// Its feed had it already.
     PublishedBefore(FeedPosition, Option<Persistence>),
     /// Nothing of it was applied.
-    Refused(Box<Problem>),
+    Rejected(Box<Problem>),
 }
 
 impl CostAnswer {
@@ -30,7 +30,7 @@ impl CostAnswer {
     pub fn version(&self) -> Option<SystemVersion> {
         match self {
             Self::Accepted(version, _) | Self::Duplicate(version, _) => Some(*version),
-            Self::Published(..) | Self::PublishedBefore(..) | Self::Refused(_) => None,
+            Self::Published(..) | Self::PublishedBefore(..) | Self::Rejected(_) => None,
         }
     }
 }
@@ -40,7 +40,7 @@ impl CostAnswer {
 pub struct Tally {
     pub accepted: u64,
     pub duplicates: u64,
-    pub refused: u64,
+    pub rejected: u64,
 }
 
 impl Tally {
@@ -48,7 +48,7 @@ impl Tally {
         match answer {
             CostAnswer::Accepted(..) | CostAnswer::Published(..) => self.accepted += 1,
             CostAnswer::Duplicate(..) | CostAnswer::PublishedBefore(..) => self.duplicates += 1,
-            CostAnswer::Refused(_) => self.refused += 1,
+            CostAnswer::Rejected(_) => self.rejected += 1,
         }
     }
 }
@@ -69,17 +69,17 @@ pub struct CostAcknowledgement<'a> {
     sequence: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     update_id: Option<&'a str>,
-    #[schemars(extend("enum" = ["accepted", "duplicate", "refused"]))]
+    #[schemars(extend("enum" = ["accepted", "duplicate", "rejected"]))]
     status: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     system_version: Option<SystemVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<FeedPosition>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("enum" = ["kept", "pending", "not_kept"]))]
+    #[schemars(extend("enum" = ["durable", "pending", "not_durable"]))]
     durability: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    kept_within_ms: Option<u64>,
+    durable_within_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<&'a Problem>,
     /// Whether the system is solved with this update. Present only if `wait_ms` was given.
@@ -104,12 +104,12 @@ impl<'a> CostAcknowledgement<'a> {
             CostAnswer::PublishedBefore(at, persistence) => {
                 ("duplicate", Some(*at), *persistence, None)
             }
-            CostAnswer::Refused(problem) => ("refused", None, None, Some(&**problem)),
+            CostAnswer::Rejected(problem) => ("rejected", None, None, Some(&**problem)),
         };
         let (durability, delay) = match persistence {
-            Some(Persistence::Kept) => (Some("kept"), None),
-            Some(Persistence::KeptWithin(delay)) => (Some("pending"), Some(delay)),
-            Some(Persistence::NotKept) => (Some("not_kept"), None),
+            Some(Persistence::Durable) => (Some("durable"), None),
+            Some(Persistence::DurableWithin(delay)) => (Some("pending"), Some(delay)),
+            Some(Persistence::NotDurable) => (Some("not_durable"), None),
             None => (None, None),
         };
         Self {
@@ -123,7 +123,7 @@ impl<'a> CostAcknowledgement<'a> {
             system_version: answer.version(),
             position,
             durability,
-            kept_within_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)),
+            durable_within_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)),
             problem,
             settled: *settled,
             warnings,
@@ -143,7 +143,7 @@ impl<'a> CostAcknowledgement<'a> {
             system_version,
             position,
             durability,
-            kept_within_ms,
+            durable_within_ms,
             problem,
             settled,
             warnings,
@@ -159,7 +159,7 @@ impl<'a> CostAcknowledgement<'a> {
         system_version.map(|version| object.integer("system_version", version.0));
         position.map(|position| object.integer("position", position.0));
         durability.map(|durability| object.plain_text("durability", durability.as_bytes()));
-        kept_within_ms.map(|delay| object.integer("kept_within_ms", delay));
+        durable_within_ms.map(|delay| object.integer("durable_within_ms", delay));
         problem.map(|problem| object.value("problem", problem));
         settled.map(|settled| object.flag("settled", settled));
         if !warnings.is_empty() {

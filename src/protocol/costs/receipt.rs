@@ -38,11 +38,12 @@ impl Receipt {
         faults.iter().for_each(|fault| located.push(self.locate(fault)));
         let mut problem = Problem::of_faults(kind, &located);
         for (entry, fault) in problem.errors.iter_mut().zip(faults) {
-            entry.held = held_value(&fault.fault);
+            entry.current = held_value(&fault.fault);
         }
         match kind {
-            ProblemKind::StaleCosts => problem
-                .with_way_out("take `held` as `old_value`, or leave `old_value` out to overwrite"),
+            ProblemKind::StaleCosts => problem.with_way_out(
+                "take `current` as `old_value`, or leave `old_value` out to overwrite",
+            ),
             _ => problem,
         }
     }
@@ -50,13 +51,13 @@ impl Receipt {
     /// The problem of an update whose name another has had since `version`.
     pub fn name_taken(&self, version: SystemVersion) -> Problem {
         let expected = format!("the content of version {}, or another name", version.0);
-        self.about_name(ProblemKind::UpdateNameTaken, expected)
+        self.about_name(ProblemKind::IdempotencyConflict, expected)
     }
 
     /// The same for an update of a feed.
     pub fn name_taken_in_feed(&self, position: FeedPosition) -> Problem {
         let expected = format!("the content of position {}, or another name", position.0);
-        self.about_name(ProblemKind::UpdateNameTaken, expected)
+        self.about_name(ProblemKind::IdempotencyConflict, expected)
     }
 
     /// The problem of an update that is not later than `forgotten`, up to which it is not known any more what
@@ -77,7 +78,7 @@ impl Receipt {
     /// The problem of an update whose id cannot be remembered.
     pub fn too_many_ids(&self) -> Problem {
         let expected = format!("at most {IDS_MIN} new ids in {} s", IDS_WINDOW.as_secs());
-        self.about_name(ProblemKind::TooManyChanges, expected)
+        self.about_name(ProblemKind::TooManyUpdates, expected)
             .with_retry_after(IDS_WINDOW)
             .with_way_out("name updates by a `sequence`, of which there may be any number")
     }
@@ -195,7 +196,7 @@ mod tests {
                 "/7/matrix_updates/2",
             ]
         );
-        assert_eq!(problem.errors[3].held, Some(1.5));
+        assert_eq!(problem.errors[3].current, Some(1.5));
     }
 
     #[test]
@@ -204,7 +205,7 @@ mod tests {
         let problem = Receipt::default().refusal(&[fault(DeltaMember::Entries, 0, stale)]);
         assert_eq!(problem.kind, ProblemKind::StaleCosts);
         let document: serde_json::Value = serde_json::from_slice(&problem.to_json()).unwrap();
-        assert_eq!(document["errors"][0]["held"], 1.51);
+        assert_eq!(document["errors"][0]["current"], 1.51);
         assert_eq!(document["errors"][0]["found"], "1.5");
         assert_eq!(document["errors"][0]["pointer"], "/matrix_updates/0/old_value");
     }

@@ -23,11 +23,11 @@ pub struct EntriesDocument<'a> {
     accuracy: Accuracy,
     /// Present if the request carried its own system.
     #[serde(skip_serializing_if = "Option::is_none")]
-    set_up: Option<EntriesSetup<'a>>,
+    setup: Option<EntriesSetup<'a>>,
     entries: Vec<SolutionEntry<'a>>,
     /// Number of matrix entries read or written.
     touched_entries: u64,
-    took_ms: f64,
+    elapsed_ms: f64,
     warnings: &'a [Warning],
 }
 
@@ -51,10 +51,10 @@ enum EntryAccuracy {
 /// The work before the first entry.
 #[derive(Serialize, JsonSchema)]
 struct EntriesSetup<'a> {
-    finding: &'a str,
+    summary: &'a str,
     /// Number of matrix entries read or written.
     touched_entries: u64,
-    took_ms: f64,
+    elapsed_ms: f64,
 }
 
 /// One entry of the solution, as far as it is known.
@@ -72,7 +72,7 @@ struct SolutionEntry<'a> {
     touched_entries: u64,
     pushes: u64,
     walks: u64,
-    took_ms: f64,
+    elapsed_ms: f64,
 }
 
 /// Bound on the error of one entry. `relative` is relative to the entry itself, and `null` if that may be 0.
@@ -100,13 +100,13 @@ enum EntryBound {
 
 /// Returns the text of the response, about 400 bytes per entry.
 pub fn to_json(answer: &EntriesAnswer) -> Vec<u8> {
-    let (session, set_up) = match answer.ground {
+    let (session, setup) = match answer.ground {
         AnswerGround::Session { session, system_version, converged } => {
             (Some(SessionState { session_id: session, system_version, converged }), None)
         }
-        AnswerGround::System { ref set_up, set_up_took } => {
-            let (touched_entries, took_ms) = (set_up.touched_entries, milliseconds(set_up_took));
-            (None, Some(EntriesSetup { finding: &set_up.finding, touched_entries, took_ms }))
+        AnswerGround::System { set_up: ref setup, set_up_took } => {
+            let (touched_entries, elapsed_ms) = (setup.touched_entries, milliseconds(set_up_took));
+            (None, Some(EntriesSetup { summary: &setup.finding, touched_entries, elapsed_ms }))
         }
     };
     to_vec(&EntriesDocument {
@@ -114,10 +114,10 @@ pub fn to_json(answer: &EntriesAnswer) -> Vec<u8> {
         unknowns: answer.unknowns,
         nonzeros: answer.nonzeros,
         accuracy: answer.options.accuracy,
-        set_up,
+        setup,
         entries: answer.entries.iter().map(|(entry, took)| entry_of(entry, *took)).collect(),
         touched_entries: answer.touched_entries,
-        took_ms: milliseconds(answer.took),
+        elapsed_ms: milliseconds(answer.took),
         warnings: &answer.warnings,
     })
 }
@@ -143,7 +143,7 @@ fn entry_of(answer: &EntryAnswer, took: Duration) -> SolutionEntry<'_> {
         touched_entries: answer.touched_entries,
         pushes: answer.pushes,
         walks: answer.walks,
-        took_ms: milliseconds(took),
+        elapsed_ms: milliseconds(took),
     }
 }
 

@@ -31,9 +31,9 @@ pub const MEMBERS: [&str; 11] = [
     "accuracy",
     "confidence",
     "seed",
-    "touched_entries_max",
+    "max_touched_entries",
     "time_budget_ms",
-    "memory_bytes_max",
+    "max_memory_bytes",
     "options",
 ];
 
@@ -52,7 +52,7 @@ impl Default for EntriesOptions {
             failure: 0.0,
             seed: 0,
             entries_max: 1 << 34,
-            memory_bytes_max: 1 << 30,
+            max_memory_bytes: 1 << 30,
         };
         Self { inquiry, time_budget: Duration::from_secs(10) }
     }
@@ -256,11 +256,11 @@ impl Members {
             "accuracy" => set(&mut inquiry.accuracy, accuracy(reader)?),
             "confidence" => set(&mut inquiry.failure, failure(reader)?),
             "seed" => set(&mut inquiry.seed, reader.integer(0..=u64::MAX)?),
-            "touched_entries_max" => {
+            "max_touched_entries" => {
                 set(&mut inquiry.entries_max, reader.integer(1..=u64::MAX)?);
             }
-            "memory_bytes_max" => {
-                set(&mut inquiry.memory_bytes_max, reader.integer(1..=u64::MAX)?);
+            "max_memory_bytes" => {
+                set(&mut inquiry.max_memory_bytes, reader.integer(1..=u64::MAX)?);
             }
             "time_budget_ms" => {
                 let longest = TIME_BUDGET_MAX.as_millis() as u64;

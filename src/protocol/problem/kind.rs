@@ -27,11 +27,11 @@ pub enum ProblemKind {
     TooManySessions,
     Busy,
     Draining,
-    ServerMemory,
+    InsufficientMemory,
     SolutionNotReady,
     InvalidCosts,
     StaleCosts,
-    UpdateNameTaken,
+    IdempotencyConflict,
     UpdateTooOld,
     UpdateLost,
     VersionNotReached,
@@ -40,30 +40,30 @@ pub enum ProblemKind {
     InvalidSignature,
     AgentConflict,
     TooManyAgents,
-    AgentsFixed,
+    AgentListReadOnly,
     NotLive,
     SessionEnded,
-    TooManyChanges,
-    NoCredentials,
+    TooManyUpdates,
+    AuthenticationRequired,
     InvalidCredentials,
-    InsufficientRights,
+    InsufficientPermissions,
     QuotaExceeded,
     IssuerUnavailable,
-    ForeignOrigin,
-    UnknownHost,
+    OriginNotAllowed,
+    HostNotAllowed,
     UpgradeRequired,
     HttpsRequired,
     TooManySubscriptions,
     TooManyStreams,
     StoreUnavailable,
     OutcomeUnknown,
-    SessionElsewhere,
+    NotSessionOwner,
     OwnerUnreachable,
     LeaseExpired,
     NotCertified,
     NoQuorum,
     TooManyFeeds,
-    FeedUpdateRefused,
+    FeedUpdateRejected,
     FeedGap,
     Internal,
     // Why a solve stopped; these stand in streams.
@@ -74,7 +74,7 @@ pub enum ProblemKind {
     Stagnated,
     Singular,
     PrecisionLimit,
-    UnsuitedPreconditioner,
+    UnsuitablePreconditioner,
     MemoryBudget,
     Corrupted,
 }
@@ -125,11 +125,11 @@ impl ProblemKind {
         Self::TooManySessions,
         Self::Busy,
         Self::Draining,
-        Self::ServerMemory,
+        Self::InsufficientMemory,
         Self::SolutionNotReady,
         Self::InvalidCosts,
         Self::StaleCosts,
-        Self::UpdateNameTaken,
+        Self::IdempotencyConflict,
         Self::UpdateTooOld,
         Self::UpdateLost,
         Self::VersionNotReached,
@@ -138,30 +138,30 @@ impl ProblemKind {
         Self::InvalidSignature,
         Self::AgentConflict,
         Self::TooManyAgents,
-        Self::AgentsFixed,
+        Self::AgentListReadOnly,
         Self::NotLive,
         Self::SessionEnded,
-        Self::TooManyChanges,
-        Self::NoCredentials,
+        Self::TooManyUpdates,
+        Self::AuthenticationRequired,
         Self::InvalidCredentials,
-        Self::InsufficientRights,
+        Self::InsufficientPermissions,
         Self::QuotaExceeded,
         Self::IssuerUnavailable,
-        Self::ForeignOrigin,
-        Self::UnknownHost,
+        Self::OriginNotAllowed,
+        Self::HostNotAllowed,
         Self::UpgradeRequired,
         Self::HttpsRequired,
         Self::TooManySubscriptions,
         Self::TooManyStreams,
         Self::StoreUnavailable,
         Self::OutcomeUnknown,
-        Self::SessionElsewhere,
+        Self::NotSessionOwner,
         Self::OwnerUnreachable,
         Self::LeaseExpired,
         Self::NotCertified,
         Self::NoQuorum,
         Self::TooManyFeeds,
-        Self::FeedUpdateRefused,
+        Self::FeedUpdateRejected,
         Self::FeedGap,
         Self::Internal,
         Self::IterationLimit,
@@ -171,7 +171,7 @@ impl ProblemKind {
         Self::Stagnated,
         Self::Singular,
         Self::PrecisionLimit,
-        Self::UnsuitedPreconditioner,
+        Self::UnsuitablePreconditioner,
         Self::MemoryBudget,
         Self::Corrupted,
     ];
@@ -183,7 +183,7 @@ impl ProblemKind {
             ErrorKind::InvalidSystem => Self::InvalidSystem,
             ErrorKind::InvalidOptions | ErrorKind::InvalidUpdate => Self::InvalidRequest,
             ErrorKind::UnsuitableMethod => Self::UnsuitableMethod,
-            ErrorKind::UnsuitedPreconditioner => Self::UnsuitedPreconditioner,
+            ErrorKind::UnsuitedPreconditioner => Self::UnsuitablePreconditioner,
             ErrorKind::Inconsistent | ErrorKind::Singular => Self::Singular,
             ErrorKind::IterationLimit => Self::IterationLimit,
             ErrorKind::Breakdown => Self::Breakdown,
@@ -247,7 +247,7 @@ impl ProblemKind {
                 422,
                 "The method cannot work on this system",
                 "The analysis of the matrix proves that the chosen method must fail, for example `cg` \
-                 on a matrix that is not symmetric. `way_out` names one that works.",
+                 on a matrix that is not symmetric. `hint` names one that works.",
             ),
             Self::InvalidQuery => (
                 "invalid-query",
@@ -284,14 +284,14 @@ impl ProblemKind {
                 "not-acceptable",
                 406,
                 "No acceptable representation",
-                "The header `Accept` excludes every representation that this resource has. `way_out` \
+                "The header `Accept` excludes every representation that this resource has. `hint` \
                  lists them.",
             ),
             Self::UnsupportedMediaType => (
                 "unsupported-media-type",
                 415,
                 "The body's type or encoding is not understood",
-                "`way_out` lists the content types and encodings that this resource takes.",
+                "`hint` lists the content types and encodings that this resource takes.",
             ),
             Self::BodyTooLarge => (
                 "body-too-large",
@@ -324,8 +324,8 @@ impl ProblemKind {
                 "The server is shutting down",
                 "It finishes what it has and takes nothing new. Try another node.",
             ),
-            Self::ServerMemory => (
-                "server-memory",
+            Self::InsufficientMemory => (
+                "insufficient-memory",
                 503,
                 "The server's memory for sessions is used up",
                 "Wait for other sessions to end, or send a smaller system.",
@@ -348,10 +348,10 @@ impl ProblemKind {
                 409,
                 "Values have changed since the sender last knew them",
                 "An `old_value` differs from the value held, so the sender has missed a change. Nothing of \
-                 the update was applied. `errors` names each edit, with the value that is `held`.",
+                 the update was applied. `errors` names each edit, with the value that is `current`.",
             ),
-            Self::UpdateNameTaken => (
-                "update-name-taken",
+            Self::IdempotencyConflict => (
+                "idempotency-conflict",
                 409,
                 "Another update has counted under this name",
                 "The same `source_node` has sent other changes under this `sequence` or `update_id`, and those \
@@ -411,11 +411,11 @@ impl ProblemKind {
                 "too-many-agents",
                 409,
                 "The limit of agents is reached",
-                "A session holds the values of 64 agents, and a tenant has 1,024 agents. `way_out` says how \
+                "A session holds the values of 64 agents, and a tenant has 1,024 agents. `hint` says how \
                  to make room.",
             ),
-            Self::AgentsFixed => (
-                "agents-fixed",
+            Self::AgentListReadOnly => (
+                "agent-list-read-only",
                 403,
                 "The server has a list of agents",
                 "The server was started with `--agents`. No other agent can join, and none can be removed.",
@@ -435,15 +435,15 @@ impl ProblemKind {
                 "The session was live and is no more: it was stopped, failed or ran out of time. Its end \
                  frame and `GET /api/v1/status/{id}` say why.",
             ),
-            Self::TooManyChanges => (
-                "too-many-changes",
+            Self::TooManyUpdates => (
+                "too-many-updates",
                 429,
                 "Too many changes wait for this session",
                 "The senders of changes are faster than the session works them in. Nothing was applied. \
                  Try again after `Retry-After`, or send a stream of lines, which waits for its turn.",
             ),
-            Self::NoCredentials => (
-                "no-credentials",
+            Self::AuthenticationRequired => (
+                "authentication-required",
                 401,
                 "The server has to know who asks",
                 "Send a key or a token with each request, as `Authorization: Bearer KEY`. Whoever runs the \
@@ -456,11 +456,11 @@ impl ProblemKind {
                 "The server does not know it, or it has expired, was revoked, or is for somebody else. The \
                  detail says which, as far as that helps nobody to guess one.",
             ),
-            Self::InsufficientRights => (
-                "insufficient-rights",
+            Self::InsufficientPermissions => (
+                "insufficient-permissions",
                 403,
                 "The caller may not do this",
-                "The key or token is valid, and lacks the right that `needs` names. Whoever runs the server \
+                "The key or token is valid, and lacks the right that `required_permission` names. Whoever runs the server \
                  gives rights in `access.yaml`.",
             ),
             Self::QuotaExceeded => (
@@ -478,14 +478,14 @@ impl ProblemKind {
                 "The token cannot be checked at the moment",
                 "Whoever gave out the token does not answer the server. Try again after `Retry-After`.",
             ),
-            Self::ForeignOrigin => (
-                "foreign-origin",
+            Self::OriginNotAllowed => (
+                "origin-not-allowed",
                 403,
                 "Pages of this origin may not change anything here",
                 "The request was sent by a web page of another site. The operator can allow origins.",
             ),
-            Self::UnknownHost => (
-                "unknown-host",
+            Self::HostNotAllowed => (
+                "host-not-allowed",
                 421,
                 "The server does not answer to this name",
                 "A server on loopback answers to `localhost`, 127.0.0.1 and [::1] only, so that a web \
@@ -546,8 +546,8 @@ impl ProblemKind {
                  same `sequence` or `update_id`: it then counts once, wherever the session is. Without either it \
                  could count twice.",
             ),
-            Self::SessionElsewhere => (
-                "session-elsewhere",
+            Self::NotSessionOwner => (
+                "not-session-owner",
                 421,
                 "Another server has the session",
                 "Servers pass requests on to each other, but not this one: it is an update with `propagation_depth` \
@@ -576,8 +576,8 @@ impl ProblemKind {
                 "Use a feed that is there. One without new updates or new sessions is forgotten after the \
                  longest duration of a session and ten minutes.",
             ),
-            Self::FeedUpdateRefused => (
-                "feed-update-refused",
+            Self::FeedUpdateRejected => (
+                "feed-update-rejected",
                 422,
                 "An update of a feed does not fit this session",
                 "Nothing of the update was applied to this session, which goes on with the next one. Other \
@@ -645,8 +645,8 @@ impl ProblemKind {
                 "`x` is as good as 64-bit floats make it, yet its residual is above the tolerance. \
                  Take it as it is, raise the tolerance, or scale the system.",
             ),
-            Self::UnsuitedPreconditioner => (
-                "unsuited-preconditioner",
+            Self::UnsuitablePreconditioner => (
+                "unsuitable-preconditioner",
                 422,
                 "The preconditioner does not suit the matrix",
                 "Multigrid (`amg`) needs a positive diagonal and entries beside it that are mostly \
@@ -657,7 +657,7 @@ impl ProblemKind {
                 "memory-budget",
                 422,
                 "The solve would need more memory than it may have",
-                "The factors or the basis of the method would exceed `memory_bytes_max`, or what the \
+                "The factors or the basis of the method would exceed `max_memory_bytes`, or what the \
                  server has left. An iterative method with a weaker preconditioner needs less.",
             ),
             Self::Corrupted => (
@@ -694,7 +694,7 @@ mod tests {
     fn every_reason_to_stop_has_an_explanation_under_its_own_name() {
         let (method, iteration, evidence) = (MethodName::Cg, 1, String::new());
         let stops = [
-            StopReason::IterationLimit { iterations_max: 1, residual_norm: 1.0 },
+            StopReason::IterationLimit { max_iterations: 1, residual_norm: 1.0 },
             StopReason::Breakdown { method, iteration, quantity: "" },
             StopReason::Indefinite { method, iteration, evidence: evidence.clone() },
             StopReason::Diverged { method, iteration, from: 1.0, to: 2.0 },
@@ -704,7 +704,7 @@ mod tests {
                 window: 1,
                 expected_fall_percent: 1,
             },
-            StopReason::Inconsistent { evidence: evidence.clone(), way_out: String::new() },
+            StopReason::Inconsistent { evidence: evidence.clone(), hint: String::new() },
             StopReason::Singular { evidence },
             StopReason::PrecisionLimit { residual_norm: 1.0, rounding_limit: 1.0 },
             StopReason::Unsuited {

@@ -62,14 +62,14 @@ pub struct EntriesOptions {
     pub seed: Option<u64>,
     /// Limit on the number of matrix entries read.
     #[schemars(range(min = 1), extend("default" = defaults().inquiry.entries_max))]
-    pub touched_entries_max: Option<u64>,
+    pub max_touched_entries: Option<u64>,
     /// Time limit. The response has what is known by then.
     #[schemars(range(min = 1, max = TIME_BUDGET_MAX.as_millis() as u64))]
     #[schemars(extend("default" = defaults().time_budget.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
     /// Memory limit for factors and vectors.
-    #[schemars(range(min = 1), extend("default" = defaults().inquiry.memory_bytes_max))]
-    pub memory_bytes_max: Option<u64>,
+    #[schemars(range(min = 1), extend("default" = defaults().inquiry.max_memory_bytes))]
+    pub max_memory_bytes: Option<u64>,
 }
 
 fn defaults() -> entries::EntriesOptions {

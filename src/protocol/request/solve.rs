@@ -145,7 +145,7 @@ pub struct Options {
     #[schemars(extend("default" = defaults().solve.update_tolerance))]
     pub update_tolerance: Option<f64>,
     /// Limit on the iterations of all methods together.
-    #[schemars(range(min = 1), extend("default" = defaults().solve.iterations_max))]
+    #[schemars(range(min = 1), extend("default" = defaults().solve.max_iterations))]
     pub max_iterations: Option<u64>,
     /// The damping factor of `jacobi` or `gauss_seidel`.
     #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 2))]
@@ -158,14 +158,14 @@ pub struct Options {
     #[schemars(extend("default" = defaults().solve.auto_correction))]
     pub auto_correction: Option<bool>,
     /// A method that would need more memory for its factors, basis and vectors is rejected.
-    #[schemars(range(min = 1), extend("default" = defaults().solve.memory_bytes_max))]
-    pub memory_bytes_max: Option<u64>,
+    #[schemars(range(min = 1), extend("default" = defaults().solve.max_memory_bytes))]
+    pub max_memory_bytes: Option<u64>,
     /// Time limit of the solve, checked between steps.
     #[schemars(range(min = 1, max = TIME_BUDGET_MAX.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
     /// Maximum number of entries of `x` in an update; 16 by default. With `all`, the updates alone keep a copy of `x`
     /// complete.
-    pub x_partial_max: Option<EntryLimit>,
+    pub max_x_partial_entries: Option<EntryLimit>,
     /// Iterations between updates. `auto` sends them as often as measuring the residual is cheap.
     pub update_every: Option<UpdateInterval>,
     /// Whether all of `x` is sent before the end.

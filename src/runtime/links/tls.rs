@@ -203,7 +203,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether `asking` takes the other for the node of `expected`, and whom `asked` takes it for.
+    /// Whether `asking` takes the other for the node of `expected`, and whom `is_self` takes it for.
     async fn meet(
         asking: &TlsLinks,
         asked: &TlsLinks,

@@ -48,8 +48,8 @@ impl Solve {
         let faults = state.verdict.faults;
         reports.push(Report::Checked(state));
         match faults.first_row {
-            Some(first_row) if faults.altered > 0 => {
-                self.solver.revoke(StopReason::Corrupted { rows: faults.altered, first_row })
+            Some(first_row) if faults.corrupted > 0 => {
+                self.solver.revoke(StopReason::Corrupted { rows: faults.corrupted, first_row })
             }
             _ => outcome,
         }

@@ -37,7 +37,7 @@ impl State {
     pub fn refusal_of_changes(&self) -> Option<CostsUnavailable> {
         match &self.life {
             _ if !self.stream.live => Some(CostsUnavailable::NotLive),
-            Life::Ended { reason: EndReason::Parked | EndReason::Moved, .. } => {
+            Life::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
                 Some(CostsUnavailable::Parked)
             }
             Life::Ended { reason: EndReason::Draining, .. } | Life::Ending(EndReason::Draining)
@@ -120,7 +120,7 @@ impl State {
         match news {
             StoreNews::None => {}
             StoreNews::IsBack => {
-                let changed = DurabilityChanged { is_kept: true, detail: None };
+                let changed = DurabilityChanged { durable: true, detail: None };
                 self.announce(vec![FrameBody::Durability(changed)]);
             }
             StoreNews::Failed(fault) => self.tell_failure(&fault),
@@ -140,9 +140,9 @@ impl State {
     fn tell_failure(&mut self, fault: &StorageFault) {
         let (is_new, retry) = self.log.note_failure();
         if is_new {
-            self.record(Event::NoLongerKept { session: self.id, fault: fault.to_string() });
+            self.record(Event::DurabilityLost { session: self.id, fault: fault.to_string() });
             let detail = Some(format!("the store has failed: {fault}"));
-            let changed = DurabilityChanged { is_kept: false, detail };
+            let changed = DurabilityChanged { durable: false, detail };
             self.announce(vec![FrameBody::Durability(changed)]);
         }
         self.effects.extend(retry.map(|after| Effect::Wake(Alarm::StoreRetry, after)));

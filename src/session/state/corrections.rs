@@ -95,15 +95,15 @@ impl State {
             return false;
         }
         let part = |rows: usize| rows as f64 / verdict.rows.max(1) as f64;
-        let drift = match faults.altered {
+        let drift = match faults.corrupted {
             0 => {
-                let excess = verdict.residual_norm_seen / claim.residual_threshold - 1.0;
+                let excess = verdict.residual_norm_sampled / claim.residual_threshold - 1.0;
                 let severity = excess.max(part(faults.untracked + faults.over_tolerance));
                 // What is no number is the largest drift there is.
                 let severity = if severity.is_nan() { f64::INFINITY } else { severity };
                 Drift { kind: DriftKind::Untracked, severity }
             }
-            altered => Drift { kind: DriftKind::Altered, severity: part(altered) },
+            altered => Drift { kind: DriftKind::Corrupted, severity: part(altered) },
         };
         self.note_drift(drift);
         true
@@ -111,9 +111,10 @@ impl State {
 
     fn note_drift(&mut self, drift: Drift) {
         let (session, kind, severity) = (self.id, drift.kind, drift.severity);
-        self.record(Event::DriftFound { session, kind, severity });
+        self.record(Event::DriftDetected { session, kind, severity });
         // Rows that were altered come first: nothing else helps as long as they are.
-        let is_worse = self.corrections.found.is_none_or(|found| found.kind != DriftKind::Altered);
+        let is_worse =
+            self.corrections.found.is_none_or(|found| found.kind != DriftKind::Corrupted);
         if is_worse {
             self.corrections.found = Some(drift);
         }
@@ -141,7 +142,7 @@ impl State {
                 method: corrected.method,
                 preconditioner: corrected.preconditioner,
                 damping: corrected.damping,
-                believed_residual_norm: finite(corrected.believed_norm),
+                tracked_residual_norm: finite(corrected.believed_norm),
                 residual_norm: finite(corrected.residual_norm),
                 repaired_rows: corrected.repaired_rows as u64,
             },
@@ -170,12 +171,12 @@ impl State {
         Some(FrameBody::Correction(Box::new(CorrectionMade {
             iteration,
             cause: CorrectionCause { kind: cause, severity: None },
-            action: Correction::OtherMethod,
+            action: Correction::SwitchMethod,
             effect: CorrectionEffect {
                 method: switch.to,
                 preconditioner: self.summary.preconditioner,
                 damping: None,
-                believed_residual_norm: None,
+                tracked_residual_norm: None,
                 residual_norm: self.convergence.residual_norm(),
                 repaired_rows: 0,
             },

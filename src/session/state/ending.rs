@@ -52,7 +52,7 @@ impl State {
                         problem: StreamError {
                             kind: ProblemKind::of_solver(&error),
                             detail: error.to_string(),
-                            way_out: Some(hint.to_owned()),
+                            hint: Some(hint.to_owned()),
                         },
                     }]);
                 }
@@ -65,7 +65,7 @@ impl State {
     /// not been solved since it last did: then it would fail for ever.
     pub(super) fn end_with_failure(&mut self, failure: &WorkerFailure, ends: Option<EndReason>) {
         let goes_on = ends.is_none() && self.has_solved && self.log.is_in_store();
-        let way_out = match goes_on {
+        let hint = match goes_on {
             true => "come back: the session goes on from the store; and report this as a defect",
             false => "try another method, and report this as a defect",
         };
@@ -73,7 +73,7 @@ impl State {
             problem: StreamError {
                 kind: ProblemKind::Internal,
                 detail: format!("a solver worker failed: {}", failure.message),
-                way_out: Some(way_out.to_owned()),
+                hint: Some(hint.to_owned()),
             },
         }]);
         match goes_on {
@@ -95,7 +95,7 @@ impl State {
         self.log.keep_closing(last, self.now, &mut self.effects);
         // Nothing of what was out is written anywhere: it can be sent again.
         self.refuse_waiting(CostsUnavailable::Parked);
-        self.end(EndReason::Parked);
+        self.end(EndReason::Evicted);
     }
 
     fn refuse_waiting(&mut self, refusal: CostsUnavailable) {
@@ -120,7 +120,7 @@ impl State {
         // The number of the last frame of one that is parked is kept already: it is this one's end.
         // One that goes on elsewhere is not to be called unsolved in the middle of a stream.
         let goes_on = self.stream.live
-            && matches!(reason, EndReason::Parked | EndReason::Moved | EndReason::Draining);
+            && matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Draining);
         if let Some(residual_norm) = residual_norm.filter(|_| !goes_on) {
             bodies.push(FrameBody::ConvergenceSignal(ConvergenceSignal {
                 criteria: ConvergenceCriteria {
@@ -210,7 +210,7 @@ impl State {
         }
         let memory_bytes = self.memory_bytes;
         let is_released = !is_away && !self.set_up.is_out();
-        let parked = (reason == EndReason::Parked).then(|| Box::new(self.parked()));
+        let parked = (reason == EndReason::Evicted).then(|| Box::new(self.parked()));
         let has_moved = reason == EndReason::Moved;
         let ended = SessionEnded { session, memory_bytes, is_released, parked, has_moved };
         self.effects.push(Effect::Ended(ended));
@@ -232,7 +232,7 @@ impl State {
             EndReason::Draining
             | EndReason::Deleted
             | EndReason::Corrupted
-            | EndReason::Parked
+            | EndReason::Evicted
             | EndReason::Moved => None,
             _ => self.present_state(),
         }
@@ -266,7 +266,7 @@ fn end_reason(stop: &StopReason) -> EndReason {
         StopReason::Stagnated { .. } => EndReason::Stagnated,
         StopReason::Singular { .. } | StopReason::Inconsistent { .. } => EndReason::Singular,
         StopReason::PrecisionLimit { .. } => EndReason::PrecisionLimit,
-        StopReason::Unsuited { .. } => EndReason::UnsuitedPreconditioner,
+        StopReason::Unsuited { .. } => EndReason::UnsuitablePreconditioner,
         StopReason::OutOfMemoryBudget { .. } => EndReason::MemoryBudget,
         StopReason::Corrupted { .. } => EndReason::Corrupted,
     }

@@ -65,7 +65,7 @@ impl State {
         // One frame for a batch, because listeners are spared none.
         if let Some((at, reason)) = refused.next() {
             let count = 1 + refused.count() as u64;
-            cursor.refused += count;
+            cursor.rejected += count;
             self.feed.errors.push(refusal(&cursor.feed, count, *at, &reason));
         }
         self.feed.batch = None;
@@ -78,7 +78,7 @@ fn gap(feed: &FeedName, FeedPosition(after): FeedPosition) -> FrameBody {
         problem: StreamError {
             kind: ProblemKind::FeedGap,
             detail: format!("updates of the feed `{feed}` after position {after} may be missing"),
-            way_out: Some(
+            hint: Some(
                 "set the entries that the feed changes, or open the session anew".to_owned(),
             ),
         },
@@ -93,13 +93,11 @@ fn refusal(
 ) -> FrameBody {
     FrameBody::Error {
         problem: StreamError {
-            kind: ProblemKind::FeedUpdateRefused,
+            kind: ProblemKind::FeedUpdateRejected,
             detail: format!(
                 "{count} of the updates of the feed `{feed}` did not count; the first at position {first}: {reason}"
             ),
-            way_out: Some(
-                "send this session a change that fits it, by its `session_id`".to_owned(),
-            ),
+            hint: Some("send this session a change that fits it, by its `session_id`".to_owned()),
         },
     }
 }

@@ -122,7 +122,7 @@ impl State {
             problem: StreamError {
                 kind: ProblemKind::of_solver(error),
                 detail,
-                way_out: error.hint().map(str::to_owned),
+                hint: error.hint().map(str::to_owned),
             },
         })
     }
@@ -154,9 +154,9 @@ impl State {
 
     /// Says that the session goes on, and ends it if nobody does who used to listen.
     pub(super) fn announce_restored(&mut self, restored: &session::messages::Restored) {
-        let (kept_version, life) = (restored.kept_version, restored.life);
-        self.record(Event::SessionRestored { session: self.id, kept_version, life });
-        let said = Restored { kept_version, restorations: life };
+        let (durable_version, life) = (restored.durable_version, restored.life);
+        self.record(Event::SessionRestored { session: self.id, durable_version, life });
+        let said = Restored { durable_version, epoch: life };
         self.announce(vec![FrameBody::Restored(said)]);
         if self.is_attached {
             self.linger_for(self.limits.restart_linger.max(self.limits.linger));

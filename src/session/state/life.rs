@@ -103,6 +103,6 @@ impl State {
     /// Whether it has ended here to go on from the store.
     pub(super) fn has_parked(&self) -> bool {
         let Life::Ended { reason, .. } = &self.life else { return false };
-        matches!(reason, EndReason::Parked | EndReason::Moved)
+        matches!(reason, EndReason::Evicted | EndReason::Moved)
     }
 }

@@ -7,7 +7,7 @@ use weir_solver::advanced::XPartialMax;
 
 use crate::ids::SubscriptionId;
 use crate::protocol::frame::{EndReason, FrameBody, Heartbeat};
-use crate::runtime::event::{Event, ListenerLeft};
+use crate::runtime::event::{Event, SubscriberLeft};
 use crate::session::effect::{Alarm, Effect, Newcomer};
 use crate::session::messages::Subscribe;
 use crate::session::state::State;
@@ -22,7 +22,7 @@ impl State {
         self.told.listeners += 1;
         self.told.is_listener_awaited = false;
         let subscription = SubscriptionId(self.told.subscriptions);
-        subscribe.listener.limit_updates(self.stream.x_partial_max);
+        subscribe.listener.limit_updates(self.stream.max_x_partial_entries);
         self.effects.push(Effect::Join { subscription, subscribe, is_late });
     }
 
@@ -48,7 +48,7 @@ impl State {
     /// Tells those that came late, `with_state` to those of them that need it: lossless listeners, and
     /// those that have missed frames.
     pub(super) fn settle_newcomers(&mut self, with_state: bool) {
-        let is_lossless = self.stream.x_partial_max == XPartialMax::All;
+        let is_lossless = self.stream.max_x_partial_entries == XPartialMax::All;
         for newcomer in std::mem::take(&mut self.newcomers) {
             let Newcomer { subscription, include_solution, gap } = newcomer;
             let wants_state = is_lossless || gap.is_some() && include_solution;
@@ -94,10 +94,10 @@ impl State {
         })]);
     }
 
-    pub(super) fn part(&mut self, subscription: SubscriptionId, cause: ListenerLeft) {
+    pub(super) fn part(&mut self, subscription: SubscriptionId, cause: SubscriberLeft) {
         self.effects.push(Effect::Part(subscription));
         self.told.listeners -= 1;
-        self.told.is_listener_awaited |= cause == ListenerLeft::CutOff;
+        self.told.is_listener_awaited |= cause == SubscriberLeft::Aborted;
         self.newcomers.retain(|newcomer| newcomer.subscription != subscription);
         if self.told.listeners == 0 {
             self.note_wanted();
@@ -106,7 +106,7 @@ impl State {
                 linger if self.told.is_listener_awaited && !self.has_ended() => {
                     self.linger_for(linger.max(self.limits.restart_linger))
                 }
-                Duration::ZERO => self.end_soon(EndReason::ListenerGone),
+                Duration::ZERO => self.end_soon(EndReason::SubscriberDisconnected),
                 linger => self.linger_for(linger),
             }
             self.release_stoppers();

@@ -138,7 +138,7 @@ impl State {
                 self.log.keep_closing(last, self.now, &mut self.effects);
             }
             ParkingStep::Leaving => self.stay(),
-            ParkingStep::Closing => self.end(EndReason::Parked),
+            ParkingStep::Closing => self.end(EndReason::Evicted),
         }
     }
 

@@ -134,7 +134,7 @@ impl State {
             (Question::Probes(_) | Question::Matrix, life) => match life {
                 Life::Home(_) | Life::Away(_) | Life::Lost => None,
                 Life::Ended { .. } if self.can_be_checked() => None,
-                Life::Ended { reason: EndReason::Parked | EndReason::Moved, .. } => {
+                Life::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
                     Some(CostsUnavailable::Parked)
                 }
                 Life::Ending(_) | Life::Ended { .. } => Some(CostsUnavailable::Ended),

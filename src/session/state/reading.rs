@@ -190,8 +190,8 @@ impl State {
             Life::Home(_) | Life::Away(_) | Life::Ending(_) | Life::Lost => {
                 (SessionState::Running, None)
             }
-            Life::Ended { reason: EndReason::Parked | EndReason::Moved, .. } => {
-                (SessionState::Parked, None)
+            Life::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
+                (SessionState::Evicted, None)
             }
             Life::Ended { reason, .. } => (SessionState::Ended, Some(*reason)),
         };
@@ -203,7 +203,7 @@ impl State {
             system_version,
             settled: settled_version >= Some(system_version),
             settled_version,
-            obstacle: self.obstacle().cloned(),
+            unsolvable_reason: self.obstacle().cloned(),
             owner: None,
             outdated_ms: None,
             feeds: self.stream.feeds.clone(),
@@ -222,7 +222,7 @@ impl State {
             residual_trend: None,
             tolerance: self.summary.tolerance,
             flops: self.progress.flops,
-            listeners: self.told.listeners,
+            subscribers: self.told.listeners,
             memory_usage_mb: self.memory_usage_mb(),
         }
     }

@@ -349,7 +349,7 @@ fn sessions_that_are_given_the_same_log_hold_the_same_system_to_the_bit() {
 fn the_memory_that_one_node_had_left_does_not_bind_the_next() {
     let kept = Session::of(gallery::poisson_2d(3, 0).unwrap(), false).kept.unwrap();
     let Ready { prepared, .. } = restoring::restore(id(), &kept, Timestamp::default()).unwrap();
-    let asked = Options::default().memory_bytes_max;
+    let asked = Options::default().max_memory_bytes;
     assert!(asked > SOLVER_BYTES_MAX);
-    assert_eq!(prepared.solver.options().memory_bytes_max, asked);
+    assert_eq!(prepared.solver.options().max_memory_bytes, asked);
 }

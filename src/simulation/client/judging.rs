@@ -91,7 +91,7 @@ impl Client {
         let may_end = match end {
             None => process.is_draining() || self.socket.given_up().now_or_never().is_some(),
             Some(EndReason::Draining) => process.is_draining(),
-            Some(EndReason::Moved | EndReason::Parked) => false,
+            Some(EndReason::Moved | EndReason::Evicted) => false,
             Some(EndReason::Lost) => self.is_deleting || !is_kept,
             // The session itself has ended.
             Some(_) => true,

@@ -26,7 +26,7 @@ impl CostSender {
                 Some(Err(Unanswered::Refused(why))) => {
                     return self.report(&[], Some((Invariant::RequestsAreAnswered, why)));
                 }
-                None => self.clock.sleep(self.returns_after.unwrap_or_default()).await,
+                None => self.clock.sleep(self.reconnects_after.unwrap_or_default()).await,
             }
         }
     }

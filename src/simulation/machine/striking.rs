@@ -27,9 +27,9 @@ impl Machine {
     }
 
     async fn strike(&self, fault: NodeFault) {
-        let NodeFault { kind, peer, lasts, .. } = fault;
+        let NodeFault { kind, peer, duration, .. } = fault;
         let peer = peer.map(NodeId);
-        let (clock, lasts) = (self.clock().clone(), lasts.0);
+        let (clock, lasts) = (self.clock().clone(), duration.0);
         let whom = if self.0.is_alone { String::new() } else { format!(" of {}", self.name()) };
         let length = match lasts.is_zero() {
             true => String::new(),
@@ -67,7 +67,7 @@ impl Machine {
             }
             (FaultKind::Cut, _) => network.cut(node, peer, lasts),
             (FaultKind::OneWayCut, _) => network.cut_one_way(node, peer, lasts),
-            (FaultKind::LostAnswers, _) => network.lose_answers(node, peer, lasts),
+            (FaultKind::LostReplies, _) => network.lose_answers(node, peer, lasts),
             (FaultKind::SlowPeer, _) => network.slow_down(node, lasts),
             (FaultKind::StoreDown, Some(store)) => store.fail_for(node, lasts),
             (FaultKind::StoreSlow, Some(store)) => store.slow_down_for(node, lasts, SLOW_COMMIT),

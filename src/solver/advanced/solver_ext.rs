@@ -92,7 +92,7 @@ pub trait SolverExt: Sized {
     /// `took` is how long it ran.
     ///
     /// # Panics
-    /// May panic if `set_up` is not the result of the outstanding job.
+    /// May panic if `setup` is not the result of the outstanding job.
     fn take_over(
         &mut self,
         set_up: Result<SetUp, &str>,

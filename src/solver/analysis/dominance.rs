@@ -28,13 +28,13 @@ pub enum DominanceKind {
 pub struct Dominance {
     pub kind: DominanceKind,
     /// Smallest `g_i = |a_ii| − Σ_{j≠i} |a_ij|`. When positive and taken over rows, every `x` has
-    /// `‖x* − x‖∞ ≤ max |r_i| / g_i ≤ ‖r‖∞ / gap_min` up to rounding (Ahlberg and Nilson; Varah).
-    pub gap_min: f64,
-    /// The line of `gap_min`.
-    pub gap_min_line: usize,
+    /// `‖x* − x‖∞ ≤ max |r_i| / g_i ≤ ‖r‖∞ / min_gap` up to rounding (Ahlberg and Nilson; Varah).
+    pub min_gap: f64,
+    /// The line of `min_gap`.
+    pub min_gap_line: usize,
     /// Smallest `g_i / max(|a_ii|, Σ)`, between −1 and 1. When positive and taken over rows, one Jacobi
-    /// iteration shrinks the error by the factor `1 − relative_gap_min` or more.
-    pub relative_gap_min: f64,
+    /// iteration shrinks the error by the factor `1 − min_relative_gap` or more.
+    pub min_relative_gap: f64,
     /// Lines with `g_i > 0`.
     pub strict_lines: usize,
     /// Lines with `g_i < 0`.
@@ -120,9 +120,9 @@ pub(crate) fn add_beside(sum: &mut f64, is_diagonal: bool, value: f64) {
 /// What a pass counts about lines; merged in order.
 #[derive(Debug, Clone)]
 pub(crate) struct Tally {
-    gap_min: f64,
-    gap_min_line: usize,
-    relative_gap_min: f64,
+    min_gap: f64,
+    min_gap_line: usize,
+    min_relative_gap: f64,
     lines: usize,
     strict: usize,
     violated: usize,
@@ -133,9 +133,9 @@ pub(crate) struct Tally {
 impl Default for Tally {
     fn default() -> Self {
         Self {
-            gap_min: f64::INFINITY,
-            gap_min_line: 0,
-            relative_gap_min: f64::INFINITY,
+            min_gap: f64::INFINITY,
+            min_gap_line: 0,
+            min_relative_gap: f64::INFINITY,
             lines: 0,
             strict: 0,
             violated: 0,
@@ -152,12 +152,12 @@ impl Tally {
             RowStanding::Equal => 0.0,
         };
         self.lines += 1;
-        if gap < self.gap_min {
-            (self.gap_min, self.gap_min_line) = (gap, line);
+        if gap < self.min_gap {
+            (self.min_gap, self.min_gap_line) = (gap, line);
         }
         let scale = sum.diagonal.abs().max(sum.off_diagonal);
         let relative = if scale > 0.0 { (gap / scale).clamp(-1.0, 1.0) } else { 0.0 };
-        self.relative_gap_min = self.relative_gap_min.min(relative);
+        self.min_relative_gap = self.min_relative_gap.min(relative);
         match standing {
             RowStanding::Strict => self.strict += 1,
             RowStanding::Equal => self.rounded += usize::from(sum.gap() != 0.0),
@@ -173,10 +173,10 @@ impl Tally {
     }
 
     pub fn merge(&mut self, later: Self) {
-        if later.gap_min < self.gap_min {
-            (self.gap_min, self.gap_min_line) = (later.gap_min, later.gap_min_line);
+        if later.min_gap < self.min_gap {
+            (self.min_gap, self.min_gap_line) = (later.min_gap, later.min_gap_line);
         }
-        self.relative_gap_min = self.relative_gap_min.min(later.relative_gap_min);
+        self.min_relative_gap = self.min_relative_gap.min(later.min_relative_gap);
         self.lines += later.lines;
         self.strict += later.strict;
         self.violated += later.violated;
@@ -188,9 +188,9 @@ impl Tally {
     pub fn finish(&self, reach: impl FnOnce() -> Reach) -> Dominance {
         Dominance {
             kind: self.kind(reach),
-            gap_min: self.gap_min,
-            gap_min_line: self.gap_min_line,
-            relative_gap_min: self.relative_gap_min,
+            min_gap: self.min_gap,
+            min_gap_line: self.min_gap_line,
+            min_relative_gap: self.min_relative_gap,
             strict_lines: self.strict,
             violated_lines: self.violated,
             rounding_lines: self.rounded,

@@ -41,7 +41,7 @@ pub(crate) fn walk(rows: Rows<'_>) -> (Symmetry, Components) {
         symmetry: Symmetry {
             pattern: true,
             values: true,
-            relative_difference_max: 0.0,
+            max_relative_difference: 0.0,
             first_asymmetry: None,
         },
     };
@@ -146,7 +146,7 @@ impl Walk<'_> {
         }
         let symmetry = &mut self.symmetry;
         symmetry.values = false;
-        symmetry.relative_difference_max = symmetry.relative_difference_max.max(difference);
+        symmetry.max_relative_difference = symmetry.max_relative_difference.max(difference);
         let found = Asymmetry { row: row as usize, col: col as usize, value, mirrored };
         let first = symmetry.first_asymmetry.get_or_insert(found);
         if (found.row, found.col) < (first.row, first.col) {

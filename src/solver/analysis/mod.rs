@@ -1,5 +1,5 @@
 //! One pass over a system that finds out what its methods can rely on: symmetry, dominance, signs,
-//! bandwidth, components, structural rank. [`prospects`] turns the findings into a verdict per method.
+//! bandwidth, components, structural rank. [`suitability`] turns the findings into a verdict per method.
 //!
 //! Pattern symmetry, bandwidth and counts speak of stored entries; everything else speaks of values, and
 //! a stored zero is then no entry. Where the diagonal outweighs the rest of its row or column, or falls short
@@ -41,8 +41,8 @@ pub struct Analysis {
     pub nonzeros: usize,
     /// Stored entries as a share of n².
     pub density: f64,
-    pub row_entries_max: usize,
-    pub column_entries_max: usize,
+    pub max_row_entries: usize,
+    pub max_column_entries: usize,
     /// Largest sum of absolute values in a row.
     pub norm_infinity: f64,
     /// Largest sum of absolute values in a column.
@@ -66,7 +66,7 @@ pub struct Analysis {
     /// beside it, so `A⁻¹ ≥ 0`.
     pub m_matrix: bool,
     /// One for each of [`MethodName::ALL`], in that order.
-    pub prospects: Vec<Prospect>,
+    pub suitability: Vec<Prospect>,
 }
 
 /// Is `A = Aᵀ`?
@@ -80,7 +80,7 @@ pub struct Symmetry {
     pub values: bool,
     /// Largest `|a_ij − a_ji| / max(|a_ij|, |a_ji|)`: 0 when symmetric, at most 2. Where that is rounding against
     /// `√|a_ii a_jj|`, it is told so.
-    pub relative_difference_max: f64,
+    pub max_relative_difference: f64,
     /// The first entry in row order that differs from its mirror.
     pub first_asymmetry: Option<Asymmetry>,
 }
@@ -88,7 +88,7 @@ pub struct Symmetry {
 impl Symmetry {
     /// Symmetric, or asymmetric by no more than 1e-12, relatively, in any pair.
     pub fn up_to_rounding(&self) -> bool {
-        self.relative_difference_max <= SYMMETRY_ROUNDING
+        self.max_relative_difference <= SYMMETRY_ROUNDING
     }
 }
 
@@ -244,8 +244,8 @@ impl Analysis {
             order,
             nonzeros,
             density: nonzeros as f64 / (order as f64).powi(2),
-            row_entries_max: found.row_entries_max,
-            column_entries_max: found.column_entries_max,
+            max_row_entries: found.max_row_entries,
+            max_column_entries: found.max_column_entries,
             norm_infinity: found.norm_infinity,
             norm_one: found.norm_one,
             components,
@@ -260,15 +260,15 @@ impl Analysis {
             definiteness,
             h_matrix,
             m_matrix,
-            prospects: vec![],
+            suitability: vec![],
         };
-        analysis.prospects = prospects::of(&analysis);
+        analysis.suitability = prospects::of(&analysis);
         analysis
     }
 
     /// What is to be expected of `method`.
     pub fn prospect(&self, method: MethodName) -> &Prospect {
-        self.prospects
+        self.suitability
             .iter()
             .find(|prospect| prospect.method == method)
             .expect("every method has a prospect")
@@ -407,7 +407,7 @@ mod tests {
     fn a_triangle_whose_errors_may_grow_is_certain_for_no_method() {
         let steep: &[&[f64]] = &[&[1.0, 0.0, 0.0], &[10.0, 1.0, 0.0], &[0.0, 10.0, 1.0]];
         assert_eq!(analysis_of(steep).h_matrix, Some(HMatrixProof::Triangular));
-        assert!(analysis_of(steep).prospects.iter().all(|found| found.verdict != Certain));
+        assert!(analysis_of(steep).suitability.iter().all(|found| found.verdict != Certain));
         let gentle: &[&[f64]] = &[&[1.0, 0.0, 0.0], &[-1.0, 1.0, 0.0], &[0.0, -1.0, 1.0]];
         assert_eq!(analysis_of(gentle).h_matrix, Some(HMatrixProof::WeaklyChainedRows));
         check(gentle, verdicts(Certain, Impossible, Possible, Certain));

@@ -63,8 +63,8 @@ pub(crate) struct Findings {
     pub signs: Signs,
     pub bandwidth: Bandwidth,
     pub empty: Empty,
-    pub row_entries_max: usize,
-    pub column_entries_max: usize,
+    pub max_row_entries: usize,
+    pub max_column_entries: usize,
     pub norm_infinity: f64,
     pub norm_one: f64,
 }
@@ -149,8 +149,8 @@ impl Findings {
             signs: Signs { z_matrix: true, positive_off_diagonals: 0, first_positive: None },
             bandwidth: Bandwidth { lower: 0, upper: 0 },
             empty: Empty::default(),
-            row_entries_max: 0,
-            column_entries_max: 0,
+            max_row_entries: 0,
+            max_column_entries: 0,
             norm_infinity: 0.0,
             norm_one: 0.0,
         }
@@ -225,8 +225,8 @@ impl Findings {
             bandwidth.lower = bandwidth.lower.max(row.saturating_sub(first as usize));
             bandwidth.upper = bandwidth.upper.max((last as usize).saturating_sub(row));
         }
-        self.row_entries_max = self.row_entries_max.max(indices.len());
-        self.column_entries_max = self.column_entries_max.max(column_entries);
+        self.max_row_entries = self.max_row_entries.max(indices.len());
+        self.max_column_entries = self.max_column_entries.max(column_entries);
     }
 
     fn read_emptiness(&mut self, row: usize, by_row: &LineSum, by_column: &LineSum) {
@@ -269,8 +269,8 @@ impl Findings {
             columns: self.empty.columns + later.empty.columns,
             first_column: self.empty.first_column.or(later.empty.first_column),
         };
-        self.row_entries_max = self.row_entries_max.max(later.row_entries_max);
-        self.column_entries_max = self.column_entries_max.max(later.column_entries_max);
+        self.max_row_entries = self.max_row_entries.max(later.max_row_entries);
+        self.max_column_entries = self.max_column_entries.max(later.max_column_entries);
         self.norm_infinity = self.norm_infinity.max(later.norm_infinity);
         self.norm_one = self.norm_one.max(later.norm_one);
         self

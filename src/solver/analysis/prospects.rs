@@ -101,9 +101,9 @@ fn h_matrix_reason(analysis: &Analysis, proof: HMatrixProof, method: MethodName)
     let limit = if any_damping { "" } else { "; damping must not exceed 1" };
     let property = match proof {
         HMatrixProof::Triangular => GROWING_TRIANGLE.to_owned(),
-        HMatrixProof::StrictRows if analysis.row_dominance.relative_gap_min > 0.0 => format!(
+        HMatrixProof::StrictRows if analysis.row_dominance.min_relative_gap > 0.0 => format!(
             "strictly diagonally dominant by rows, so each undamped iteration shrinks the largest error by a factor of {:.4} or better",
-            ((1.0 - analysis.row_dominance.relative_gap_min) * 1e4).ceil() / 1e4
+            ((1.0 - analysis.row_dominance.min_relative_gap) * 1e4).ceil() / 1e4
         ),
         HMatrixProof::StrictRows => "strictly diagonally dominant by rows".to_owned(),
         HMatrixProof::StrictColumns => "strictly diagonally dominant by columns".to_owned(),

@@ -18,12 +18,12 @@ pub struct SearchLimits {
     /// Matrix entries read or written.
     pub entries_max: u64,
     /// For what the engine's method holds. Beside it a copy of `A` is made.
-    pub memory_bytes_max: u64,
+    pub max_memory_bytes: u64,
 }
 
 impl Default for SearchLimits {
     fn default() -> Self {
-        Self { entries_max: 1 << 36, memory_bytes_max: 4 << 30 }
+        Self { entries_max: 1 << 36, max_memory_bytes: 4 << 30 }
     }
 }
 
@@ -82,7 +82,7 @@ fn search_counting(
         return Err(WitnessFault::ZeroDiagonal { row });
     }
     let ones = Witness::prove(rows, vec![1.0; n]);
-    let is_enough = |witness: &Witness| relative_gap_min(rows, witness) >= GAP_ENOUGH;
+    let is_enough = |witness: &Witness| min_relative_gap(rows, witness) >= GAP_ENOUGH;
     if ones.as_ref().is_ok_and(is_enough) {
         return ones;
     }
@@ -97,7 +97,7 @@ fn search_counting(
 }
 
 /// `min_i w_i / (|a_ii| v_i)`: each Jacobi step shrinks the error, measured by `v`, by 1 less this. O(n).
-pub fn relative_gap_min(rows: Rows, witness: &Witness) -> f64 {
+pub fn min_relative_gap(rows: Rows, witness: &Witness) -> f64 {
     let gap = |row: usize| {
         let diagonal = rows.diagonal(row).unwrap_or(0.0).abs();
         witness.w()[row] / (diagonal * witness.v()[row])
@@ -211,8 +211,8 @@ impl Comparison {
         let options = Options {
             // ‖r‖₂ ≤ ½ makes every |r_i| ≤ ½, and ‖1‖₂ = √n.
             tolerance: (SHORTFALL_MAX / (n as f64).sqrt()).min(0.25),
-            iterations_max: 100_000,
-            memory_bytes_max: limits.memory_bytes_max,
+            max_iterations: 100_000,
+            max_memory_bytes: limits.max_memory_bytes,
             ..Options::default()
         };
         let mut engine = Engine::new(system, analysis, None, options).ok()?;

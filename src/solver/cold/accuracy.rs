@@ -65,13 +65,15 @@ impl Engine {
             | Method::Gmres(_) => 0.0,
         };
         let error = error_bound.relative.unwrap_or(f64::INFINITY);
-        let certainty = Accuracy::certainty(error, sensitivity);
+        let certainty = Accuracy::accuracy_warning(error, sensitivity);
         Accuracy {
             error_bound,
-            certainty: certainty.filter(|_| self.inconsistency().is_none()).map(str::to_owned),
+            accuracy_warning: certainty
+                .filter(|_| self.inconsistency().is_none())
+                .map(str::to_owned),
             rounding_limited: self.attained_norm > self.choice.options.tolerance * self.rhs_norm,
             undetermined: self.undetermined().to_vec(),
-            undetermined_more: self.undetermined_more,
+            undetermined_omitted: self.undetermined_omitted,
         }
     }
 
@@ -117,7 +119,7 @@ impl Engine {
         }
         let hidden = hidden_error(&self.problem(), &self.iterate);
         let may_hide =
-            Accuracy::certainty(hidden / kernel::max_abs(&self.iterate.x), 0.0).is_some();
+            Accuracy::accuracy_warning(hidden / kernel::max_abs(&self.iterate.x), 0.0).is_some();
         let is_solved = matches!(self.outcome, Some(Outcome::Converged { .. }));
         let is_suspect = self.analysis.h_matrix_without_growth().is_none();
         let order_max = if is_suspect && is_solved { SUSPECT_JUDGED_MAX } else { JUDGED_MAX };
@@ -157,7 +159,7 @@ impl Engine {
         let problem = Problem { unwanted: &never, ..self.problem() };
         let flops_max = hybrid::direct_flops_max(&self.analysis);
         let mut direct =
-            Direct::new(Shape::General, self.choice.options.memory_bytes_max, flops_max);
+            Direct::new(Shape::General, self.choice.options.max_memory_bytes, flops_max);
         direct.take_as_regular();
         let mut refined = self.iterate.clone();
         residual::measure_accurately(&problem, &mut refined);

@@ -29,11 +29,11 @@ impl Engine {
             && matches!(self.apart, Apart::Here)
             && !self.method.is_set_up()
             && self.iterate.norm > self.threshold()
-            && self.iteration < self.choice.options.iterations_max;
+            && self.iteration < self.choice.options.max_iterations;
         is_next
             && self.choice.candidate.has_long_set_up()
             && self.is_unscaled()
-            && self.bytes_apart() <= self.choice.options.memory_bytes_max
+            && self.bytes_apart() <= self.choice.options.max_memory_bytes
     }
 
     /// At the peak of a set-up that is made apart.
@@ -58,8 +58,8 @@ impl Engine {
         let matrix = self.system.matrix().clone();
         let snapshot = Box::new(Snapshot::new(matrix, self.system.rhs().to_vec(), version));
         self.apart = Apart::Out;
-        let memory_bytes_max = self.choice.options.memory_bytes_max;
-        Some(MethodTask { method, snapshot, memory_bytes_max, generation: self.generation })
+        let max_memory_bytes = self.choice.options.max_memory_bytes;
+        Some(MethodTask { method, snapshot, max_memory_bytes, generation: self.generation })
     }
 
     /// Whether a set-up is out, without which there is nothing to do.

@@ -80,7 +80,7 @@ impl Engine {
             Correction::Damp | Correction::Precondition if remedies.preconditions => {
                 self.choice.take(self.preconditioned());
             }
-            Correction::OtherMethod if remedies.changes_method => {
+            Correction::SwitchMethod if remedies.changes_method => {
                 self.seek_alternatives();
                 if let Some(next) = self.choice.next() {
                     self.choice.take(next);
@@ -90,7 +90,7 @@ impl Engine {
             | Correction::Damp
             | Correction::Precondition
             | Correction::Restart
-            | Correction::OtherMethod
+            | Correction::SwitchMethod
             | Correction::Repair => {}
         }
         self.begin_anew(correction == Correction::Measure);

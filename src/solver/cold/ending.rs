@@ -138,9 +138,9 @@ impl Engine {
         let found = self.scaling.unscale_norm(self.iterate.norm);
         let reason = match reason {
             // More iterations would not help a matrix that a factorization has found to be singular.
-            StopReason::IterationLimit { iterations_max, .. } => (self.factorisation_failed.take())
+            StopReason::IterationLimit { max_iterations, .. } => (self.factorisation_failed.take())
                 .filter(|failure| matches!(failure, StopReason::Singular { .. }))
-                .unwrap_or(StopReason::IterationLimit { iterations_max, residual_norm: found }),
+                .unwrap_or(StopReason::IterationLimit { max_iterations, residual_norm: found }),
             StopReason::PrecisionLimit { rounding_limit, .. } => {
                 StopReason::PrecisionLimit { residual_norm: found, rounding_limit }
             }
@@ -170,8 +170,8 @@ impl Engine {
         let residual_norm = self.scaling.unscale_norm(self.iterate.norm);
         if overflowed {
             let evidence = "it would exceed the largest number of 64 bits".to_owned();
-            let way_out = "use larger units for b, so that its numbers are smaller".to_owned();
-            return self.finish(Outcome::Stopped(StopReason::Inconsistent { evidence, way_out }));
+            let hint = "use larger units for b, so that its numbers are smaller".to_owned();
+            return self.finish(Outcome::Stopped(StopReason::Inconsistent { evidence, hint }));
         }
         if let Some(reason) = self.inconsistency() {
             return self.finish(Outcome::Stopped(reason));
@@ -187,7 +187,7 @@ impl Engine {
     fn finish(&mut self, outcome: Outcome) -> Step {
         let outcome = match outcome {
             Outcome::Stopped(StopReason::Inconsistent { .. }) if self.is_imbalance_unproven() => {
-                (self.undetermined, self.undetermined_more) = (vec![], 0);
+                (self.undetermined, self.undetermined_omitted) = (vec![], 0);
                 let evidence = "and its null space was only partly found".to_owned();
                 Outcome::Stopped(StopReason::Singular { evidence })
             }

@@ -23,7 +23,7 @@ impl Engine {
 
     /// Switches to a factorization if the iteration has taken too long.
     pub(super) fn fall_back_if_slow(&mut self) -> Option<Step> {
-        let slow = SLOW_ITERATIONS.min(self.choice.options.iterations_max / 2);
+        let slow = SLOW_ITERATIONS.min(self.choice.options.max_iterations / 2);
         if slow < SLOW_ITERATIONS_MIN || self.iteration < slow || !self.may_fall_back() {
             return None;
         }

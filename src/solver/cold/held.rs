@@ -107,7 +107,7 @@ impl Free {
 /// The system to work on: with pins where the places of its entries, or rows that add up to 0, show that it is
 /// singular.
 pub(super) fn of(given: LinearSystem, analysis: Analysis) -> Worked {
-    let may_be_singular = analysis.row_dominance.relative_gap_min <= DOMINANT;
+    let may_be_singular = analysis.row_dominance.min_relative_gap <= DOMINANT;
     let pins = if may_be_singular { apparent(given.rows(), &analysis) } else { vec![] };
     let held = Held { given, analysis, pins, directions: None };
     let system = match held.pins.is_empty() {
@@ -221,12 +221,12 @@ impl Engine {
         let lacking = || self.undetermined.iter().filter(|part| !part.is_balanced());
         let told = |parts: Vec<String>| parts.join("; ");
         let evidence = told(lacking().take(TOLD_MAX).map(Undetermined::to_string).collect());
-        let way_out = told(lacking().take(TOLD_MAX).map(Undetermined::way_out).collect());
+        let hint = told(lacking().take(TOLD_MAX).map(Undetermined::hint).collect());
         let more = lacking().count().saturating_sub(TOLD_MAX);
-        let more = if more > 0 { more + self.undetermined_more } else { 0 };
+        let more = if more > 0 { more + self.undetermined_omitted } else { 0 };
         let evidence =
             if more > 0 { format!("{evidence}; and {more} more parts") } else { evidence };
-        lacking().next().map(|_| StopReason::Inconsistent { evidence, way_out })
+        lacking().next().map(|_| StopReason::Inconsistent { evidence, hint })
     }
 
     /// Whether rows are left unsolved although the system was not shown to be inconsistent.
@@ -367,7 +367,7 @@ impl Engine {
             let excess = self.scaling.unscale_norm(left.abs()).copysign(left);
             let (freedom, mut unknowns) = match free {
                 Free::Together(part) => (Freedom::Constant, part.clone()),
-                Free::Alone => (Freedom::Anything, vec![pin.col as u32]),
+                Free::Alone => (Freedom::Arbitrary, vec![pin.col as u32]),
                 Free::Missing | Free::Found => match directions.get(&pin.col) {
                     Some(z) => (freedom_of(self.system.rows(), z), moving(z)),
                     None => (Freedom::Vector, vec![pin.col as u32]),
@@ -383,8 +383,8 @@ impl Engine {
         let unbalanced = || parts.iter().filter(|part| !part.is_balanced());
         let is_imbalance_unproven = unbalanced().next().is_some()
             && !unbalanced().any(|part| dependent_rows.contains(&(part.row as usize)));
-        self.undetermined_more = parts.len().saturating_sub(PARTS_MAX);
-        if self.undetermined_more > 0 {
+        self.undetermined_omitted = parts.len().saturating_sub(PARTS_MAX);
+        if self.undetermined_omitted > 0 {
             parts.sort_by_key(Undetermined::is_balanced);
         }
         parts.truncate(PARTS_MAX);
@@ -496,7 +496,7 @@ fn freedom_of(rows: Rows, z: &[f64]) -> Freedom {
     let moved = moving(z);
     let is_constant = z.iter().all(|z| z.abs() < ROUNDING || (z - 1.0).abs() < NOTED);
     match moved[..] {
-        [one] if (0..rows.count()).all(|row| rows.value_at(row, one) == 0.0) => Freedom::Anything,
+        [one] if (0..rows.count()).all(|row| rows.value_at(row, one) == 0.0) => Freedom::Arbitrary,
         _ if is_constant => Freedom::Constant,
         _ => Freedom::Vector,
     }

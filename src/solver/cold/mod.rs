@@ -82,7 +82,7 @@ pub struct Engine {
     released: Option<Box<Released>>,
     undetermined: Vec<Undetermined>,
     /// Parts beyond those.
-    undetermined_more: usize,
+    undetermined_omitted: usize,
     /// The residual norm of a solution where rounding allows none that meets the tolerance; else 0.
     attained_norm: f64,
     /// Part of the threshold that is aimed at, where more than that is needed to solve every row, or to tell what
@@ -222,7 +222,7 @@ impl Engine {
             held,
             released: None,
             undetermined: vec![],
-            undetermined_more: 0,
+            undetermined_omitted: 0,
             attained_norm: 0.0,
             closeness: 1.0,
             aim: 1.0,
@@ -256,10 +256,10 @@ impl Engine {
         if let Some(step) = self.settle_claim() {
             return step;
         }
-        let iterations_max = self.choice.options.iterations_max;
-        if self.iteration >= iterations_max {
+        let max_iterations = self.choice.options.max_iterations;
+        if self.iteration >= max_iterations {
             let residual_norm = self.scaling.unscale_norm(self.iterate.norm);
-            return self.stop(StopReason::IterationLimit { iterations_max, residual_norm });
+            return self.stop(StopReason::IterationLimit { max_iterations, residual_norm });
         }
         let foreseen = self.next_step_work();
         let (problem, method, iterate) = self.parts();
@@ -371,10 +371,10 @@ impl Engine {
         self.note_midway();
         let outlook = Outlook {
             iteration: self.iteration,
-            iterations_left: self.choice.options.iterations_max.saturating_sub(self.iteration),
+            iterations_left: self.choice.options.max_iterations.saturating_sub(self.iteration),
             threshold: self.threshold(),
         };
-        let limits = (self.choice.options.memory_bytes_max, &self.unwanted);
+        let limits = (self.choice.options.max_memory_bytes, &self.unwanted);
         let Outlook { iteration, threshold, .. } = outlook;
         let problem = problem(&self.system, self.scaled.as_ref(), threshold, iteration, limits);
         let problem = Problem { row_limits: &self.row_limits, ..problem };
@@ -424,7 +424,7 @@ impl Engine {
     fn parts(&mut self) -> (Problem<'_>, &mut Method, &mut Iterate) {
         let threshold = self.threshold();
         let scaled = self.scaled.as_ref();
-        let limits = (self.choice.options.memory_bytes_max, &self.unwanted);
+        let limits = (self.choice.options.max_memory_bytes, &self.unwanted);
         let problem = problem(&self.system, scaled, threshold, self.iteration, limits);
         let problem = Problem { row_limits: &self.row_limits, ..problem };
         (problem, &mut self.method, &mut self.iterate)
@@ -432,7 +432,7 @@ impl Engine {
 
     fn problem(&self) -> Problem<'_> {
         let (scaled, threshold) = (self.scaled.as_ref(), self.threshold());
-        let limits = (self.choice.options.memory_bytes_max, &self.unwanted);
+        let limits = (self.choice.options.max_memory_bytes, &self.unwanted);
         let problem = problem(&self.system, scaled, threshold, self.iteration, limits);
         Problem { row_limits: &self.row_limits, ..problem }
     }
@@ -571,11 +571,11 @@ fn problem<'a>(
     scaled: Option<&'a ScaledArrays>,
     threshold: f64,
     iteration: u64,
-    (memory_bytes_max, unwanted): (u64, &'a CancelToken),
+    (max_memory_bytes, unwanted): (u64, &'a CancelToken),
 ) -> Problem<'a> {
     let (rows, rhs) = match scaled {
         None => (system.rows(), system.rhs()),
         Some(scaled) => (Rows { values: &scaled.values, ..system.rows() }, scaled.rhs.as_slice()),
     };
-    Problem { threshold, iteration, memory_bytes_max, ..Problem::new(rows, rhs, unwanted) }
+    Problem { threshold, iteration, max_memory_bytes, ..Problem::new(rows, rhs, unwanted) }
 }

@@ -63,8 +63,8 @@ impl Engine {
                 | StopReason::Unsuited { .. }
                 | StopReason::OutOfMemoryBudget { .. } => true,
                 // Who sets the limit lower wants just so many.
-                StopReason::IterationLimit { iterations_max, .. } => {
-                    *iterations_max >= Options::default().iterations_max
+                StopReason::IterationLimit { max_iterations, .. } => {
+                    *max_iterations >= Options::default().max_iterations
                 }
                 // A factorisation has given what there is.
                 StopReason::PrecisionLimit { .. } => !matches!(self.method, Method::Direct(_)),

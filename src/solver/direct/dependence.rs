@@ -88,7 +88,7 @@ fn found(problem: &Problem, factor: &Factor, is_symmetric: bool) -> Dependence {
     let found = null_space::dependences_by_factor(
         problem.rows,
         is_symmetric,
-        problem.memory_bytes_max,
+        problem.max_memory_bytes,
         |r| factor.solve(r),
         |r| factor.solve_transposed(r),
     );

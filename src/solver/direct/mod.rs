@@ -65,7 +65,7 @@ pub(crate) enum Shape {
 #[derive(Debug)]
 pub(crate) struct Direct {
     shape: Shape,
-    memory_bytes_max: u64,
+    max_memory_bytes: u64,
     /// Refuse to factorise above this; infinite when nothing else is left to try.
     flops_max: f64,
     phase: Phase,
@@ -117,10 +117,10 @@ enum Symmetric {
 }
 
 impl Direct {
-    pub fn new(shape: Shape, memory_bytes_max: u64, flops_max: f64) -> Self {
+    pub fn new(shape: Shape, max_memory_bytes: u64, flops_max: f64) -> Self {
         Self {
             shape,
-            memory_bytes_max,
+            max_memory_bytes,
             flops_max,
             phase: Phase::Unordered,
             refinement: Refinement::BEGIN,
@@ -146,7 +146,7 @@ impl Direct {
             }
             Phase::Unordered | Phase::Symmetric { .. } | Phase::General { .. } => return None,
         };
-        let fresh = Self::new(self.shape, self.memory_bytes_max, self.flops_max);
+        let fresh = Self::new(self.shape, self.max_memory_bytes, self.flops_max);
         Some(Self { phase, ordered: self.ordered, is_symmetric: self.is_symmetric, ..fresh })
     }
 
@@ -215,12 +215,12 @@ impl Direct {
             Shape::General => 8,
             Shape::Symmetric | Shape::SymmetricPositiveDiagonal => 4,
         };
-        let enough = (self.memory_bytes_max / entry_bytes).isqrt() as usize;
+        let enough = (self.max_memory_bytes / entry_bytes).isqrt() as usize;
         if width_max <= enough as f64 {
             return None;
         }
         let needed_bytes = (separator::front(rows, enough) as u64).pow(2) * entry_bytes;
-        (needed_bytes > self.memory_bytes_max).then(|| self.too_large(needed_bytes))
+        (needed_bytes > self.max_memory_bytes).then(|| self.too_large(needed_bytes))
     }
 
     fn order_symmetric(
@@ -263,7 +263,7 @@ impl Direct {
 
     /// Compares the prediction with the budgets.
     fn admit(&mut self, problem: &Problem, fill: Fill, name: &str) -> Advance {
-        if fill.peak_bytes > self.memory_bytes_max {
+        if fill.peak_bytes > self.max_memory_bytes {
             return self.too_large(fill.peak_bytes);
         }
         let (entries, flops) = (fill.entries, fill.flops);
@@ -279,7 +279,7 @@ impl Direct {
     }
 
     fn too_large(&self, needed_bytes: u64) -> Advance {
-        let limit_bytes = self.memory_bytes_max;
+        let limit_bytes = self.max_memory_bytes;
         Advance::Failed(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes })
     }
 

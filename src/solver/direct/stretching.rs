@@ -53,7 +53,7 @@ pub(crate) fn without_dense_rows(rows: Rows) -> Option<CsrMatrix> {
 }
 
 /// Cuts a row into pieces and joins each to the one before. All but the last go to `cut`, whose lines have
-/// an unknown each, behind those that have `places`.
+/// an unknown each, behind those that have `positions`.
 fn last_piece(
     mut entries: Vec<(u32, f64)>,
     places: &[u32],

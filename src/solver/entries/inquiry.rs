@@ -5,7 +5,7 @@
 use crate::analysis::Analysis;
 use crate::bounds::Witness;
 use crate::bounds::directed::div_up;
-use crate::bounds::search::relative_gap_min;
+use crate::bounds::search::min_relative_gap;
 use crate::entries::solved::{Budget, Solved};
 use crate::entries::{
     Accuracy, EntryEnd, EntryEstimate, EntryFault, EntryQuery, Known, Patience, PushSpace, Stored,
@@ -28,7 +28,7 @@ pub struct InquiryOptions {
     /// its steps.
     pub entries_max: u64,
     /// For factors and what methods hold, beside two copies of the system.
-    pub memory_bytes_max: u64,
+    pub max_memory_bytes: u64,
 }
 
 /// What is known of an error.
@@ -79,7 +79,7 @@ pub enum EntryMethod {
     /// Pushes, and walks from what they leave.
     Bidirectional,
     /// A solve with the factor that a session holds.
-    Path,
+    FactorUpdate,
     /// The whole system, because that is cheaper.
     Solve,
 }
@@ -91,7 +91,7 @@ impl EntryMethod {
             Self::Read => "read",
             Self::BackwardPush => "backward_push",
             Self::Bidirectional => "bidirectional",
-            Self::Path => "path",
+            Self::FactorUpdate => "factor_update",
             Self::Solve => "solve",
         }
     }
@@ -305,7 +305,7 @@ impl Local {
     fn of(system: &LinearSystem) -> Option<Self> {
         let rows = system.rows();
         let witness = Witness::prove(rows, vec![1.0; system.order()]).ok()?;
-        let relative_gap = relative_gap_min(rows, &witness);
+        let relative_gap = min_relative_gap(rows, &witness);
         let quotients = system.rhs().iter().zip(witness.w()).map(|(b, w)| div_up(b.abs(), *w));
         let quotient = quotients.fold(0.0, f64::max);
         if relative_gap < GAP_MIN || !quotient.is_finite() {

@@ -55,7 +55,7 @@ impl Solved {
         };
         let solve_options = Options {
             tolerance: tolerance.clamp(TOLERANCE_MIN, default.tolerance),
-            memory_bytes_max: options.memory_bytes_max,
+            max_memory_bytes: options.max_memory_bytes,
             ..default
         };
         budget.take(Analysis::PASSES * system.nonzeros() as u64);

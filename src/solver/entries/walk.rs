@@ -57,12 +57,12 @@ fn share<S: EntrySource>(
     beside: f64,
 ) -> Share {
     let rhs = query.source.rhs(row);
-    let gap_min = query.witness.w()[row];
-    let gap = (total - beside).max(gap_min);
+    let min_gap = query.witness.w()[row];
+    let gap = (total - beside).max(min_gap);
     let gap_slack = sum_slack(query.source.entries_of(row), total + beside);
     let value = rhs.value / gap;
     let rounding = 4.0 * f64::EPSILON * value.abs() + f64::MIN_POSITIVE;
-    let slack = value.abs() * (gap_slack / gap_min) + rhs.slack / gap_min + rounding;
+    let slack = value.abs() * (gap_slack / min_gap) + rhs.slack / min_gap + rounding;
     Share { value: sign * value, slack: slack * (1.0 + 8.0 * f64::EPSILON) }
 }
 

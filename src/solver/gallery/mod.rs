@@ -339,7 +339,7 @@ mod tests {
     fn a_step_of_heat_is_as_dominant_as_it_is_short() {
         let found = analysed(heat_step(20, 2.5, 1));
         assert_eq!(found.row_dominance.kind, DominanceKind::Strict);
-        assert!((found.row_dominance.relative_gap_min - 1.0 / 11.0).abs() < 1e-12);
+        assert!((found.row_dominance.min_relative_gap - 1.0 / 11.0).abs() < 1e-12);
         assert!(found.m_matrix && found.definiteness == Definiteness::Positive);
     }
 
@@ -354,7 +354,7 @@ mod tests {
     fn the_random_system_is_dominant_by_rows_and_not_by_columns() {
         let found = analysed(diagonally_dominant(1_000, 5_000, 1));
         assert_eq!(found.row_dominance.kind, DominanceKind::Strict);
-        assert!(found.row_dominance.relative_gap_min > 0.047);
+        assert!(found.row_dominance.min_relative_gap > 0.047);
         assert_eq!(found.column_dominance.kind, DominanceKind::None);
         assert!((4_950..=5_000).contains(&found.nonzeros));
     }
@@ -364,8 +364,8 @@ mod tests {
         let found = analysed(page_rank(10, 10_000, 1));
         assert_eq!(found.order, 1_024);
         assert_eq!(found.column_dominance.kind, DominanceKind::Strict);
-        assert!((found.column_dominance.gap_min - 0.15).abs() < 1e-12);
-        assert!(found.m_matrix && found.row_entries_max > 50);
+        assert!((found.column_dominance.min_gap - 0.15).abs() < 1e-12);
+        assert!(found.m_matrix && found.max_row_entries > 50);
     }
 
     #[test]

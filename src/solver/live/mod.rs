@@ -1,7 +1,7 @@
 //! A system that stays solved while `A` and `b` change.
 //!
 //! [`system`] holds `A`, `b`, `x` and the residual. Three strategies reduce that residual: [`relax`], [`update`] and
-//! [`warm`]. [`engine`] runs them and decides when the system is settled, [`planner`] chooses among them, and [`solve`]
+//! [`warm`]. [`strategy`] runs them and decides when the system is settled, [`planner`] chooses among them, and [`solve`]
 //! is the loop that joins the two.
 
 pub(crate) mod engine;

@@ -16,19 +16,19 @@ pub enum EngineName {
     /// Residual push, and ordered sweeps where many rows are to be relaxed.
     Relaxation,
     /// The factors on the elimination tree.
-    Path,
+    FactorUpdate,
     /// The method of the solve with its preconditioner, warm.
     Iteration,
 }
 
 impl EngineName {
-    pub const ALL: [Self; 3] = [Self::Relaxation, Self::Path, Self::Iteration];
+    pub const ALL: [Self; 3] = [Self::Relaxation, Self::FactorUpdate, Self::Iteration];
 
     /// The name on the wire.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Relaxation => "relaxation",
-            Self::Path => "path",
+            Self::FactorUpdate => "factor_update",
             Self::Iteration => "iteration",
         }
     }
@@ -91,7 +91,7 @@ pub enum LiveStop {
     #[error("relaxation cannot go on: {0}")]
     Relaxation(RelaxationFailure),
     #[error(transparent)]
-    Path(#[from] PathRefusal),
+    FactorUpdate(#[from] PathRefusal),
     #[error("no path is worth its factor here: {evidence}")]
     NoPath { evidence: String },
     /// What was set up in the background did not come home.
@@ -174,7 +174,7 @@ pub(crate) enum SetUpKind {
     Method,
     /// The choice of a method.
     Analysis,
-    Path,
+    FactorUpdate,
     /// The proof that relaxation needs.
     Witness,
 }

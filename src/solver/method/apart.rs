@@ -12,7 +12,7 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 pub(crate) struct MethodTask {
     pub method: Box<Method>,
     pub snapshot: Box<Snapshot>,
-    pub memory_bytes_max: u64,
+    pub max_memory_bytes: u64,
     /// By which its owner knows whether it is still wanted.
     pub generation: u64,
 }
@@ -37,8 +37,8 @@ pub(crate) enum Objection {
 
 impl MethodTask {
     pub fn run(self, unwanted: &CancelToken) -> MethodParts {
-        let Self { mut method, snapshot, memory_bytes_max, generation } = self;
-        let problem = of_snapshot(&snapshot, memory_bytes_max, unwanted);
+        let Self { mut method, snapshot, max_memory_bytes, generation } = self;
+        let problem = of_snapshot(&snapshot, max_memory_bytes, unwanted);
         let mut iterate = Iterate { x: vec![], r: vec![], norm: 1.0, is_true: false };
         let outcome = match method.step(&problem, &mut iterate) {
             Advance::Prepared(preparation) => Ok(preparation),
@@ -67,18 +67,18 @@ impl MethodTask {
     }
 
     fn problem<'a>(&'a self, unwanted: &'a CancelToken) -> Problem<'a> {
-        of_snapshot(&self.snapshot, self.memory_bytes_max, unwanted)
+        of_snapshot(&self.snapshot, self.max_memory_bytes, unwanted)
     }
 }
 
 /// A set-up looks at the matrix alone.
 fn of_snapshot<'a>(
     snapshot: &'a Snapshot,
-    memory_bytes_max: u64,
+    max_memory_bytes: u64,
     unwanted: &'a CancelToken,
 ) -> Problem<'a> {
     let problem = Problem::new(snapshot.rows(), snapshot.rhs(), unwanted);
-    Problem { threshold: 1.0, memory_bytes_max, ..problem }
+    Problem { threshold: 1.0, max_memory_bytes, ..problem }
 }
 
 impl MethodParts {

@@ -61,7 +61,7 @@ impl Choice {
 
     /// Lowers the memory that factors may take to what there is.
     pub fn limit_memory(&mut self, bytes_max: u64) {
-        self.options.memory_bytes_max = self.options.memory_bytes_max.min(bytes_max.max(1));
+        self.options.max_memory_bytes = self.options.max_memory_bytes.min(bytes_max.max(1));
     }
 
     /// Learns from why the candidate in force failed for those that are left.

@@ -32,7 +32,7 @@ pub(crate) struct Gmres {
     preconditioner: Option<Preconditioner>,
     /// m; shortened by the set-up where the basis would not fit.
     restart: usize,
-    memory_bytes_max: u64,
+    max_memory_bytes: u64,
     /// Set aside by the set-up for the basis and the scratch vector.
     reserved_bytes: u64,
     /// Orthonormal `v₀ … vⱼ`; reserved by the set-up, allocated when first reached, kept over cycles.
@@ -48,12 +48,12 @@ pub(crate) struct Gmres {
 }
 
 impl Gmres {
-    pub fn new(blueprint: Blueprint, restart: usize, memory_bytes_max: u64) -> Self {
+    pub fn new(blueprint: Blueprint, restart: usize, max_memory_bytes: u64) -> Self {
         Self {
             blueprint,
             preconditioner: None,
             restart,
-            memory_bytes_max,
+            max_memory_bytes,
             reserved_bytes: 0,
             basis: vec![],
             corrections: vec![],
@@ -92,7 +92,7 @@ impl Gmres {
         let fits = self.reserve(problem, held_bytes).map_err(Advance::Failed)?;
         if fits < asked {
             preparation.description +=
-                &format!("; restart shortened from {asked} to {fits} to fit memory_bytes_max");
+                &format!("; restart shortened from {asked} to {fits} to fit max_memory_bytes");
         }
         self.preconditioner = Some(preconditioner);
         Ok(preparation)
@@ -110,7 +110,7 @@ impl Gmres {
             false => steps + 2,
         };
         let bytes = |steps: usize| vector_bytes.saturating_mul(vectors(steps as u64));
-        let free_bytes = self.memory_bytes_max.saturating_sub(held_bytes);
+        let free_bytes = self.max_memory_bytes.saturating_sub(held_bytes);
         let asked = self.cycle_len(problem);
         let steps_max = match self.blueprint.is_variable() {
             true => (free_bytes / vector_bytes).saturating_sub(1) / 2,
@@ -120,7 +120,7 @@ impl Gmres {
         let least = asked.min(CYCLE_MIN);
         if steps < least {
             let needed_bytes = held_bytes.saturating_add(bytes(least));
-            let limit_bytes = self.memory_bytes_max;
+            let limit_bytes = self.max_memory_bytes;
             return Err(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes });
         }
         self.restart = steps;

@@ -97,7 +97,7 @@ pub(crate) fn candidates(
 
 /// The larger of both relative dominance margins.
 fn gap(analysis: &Analysis) -> f64 {
-    analysis.row_dominance.relative_gap_min.max(analysis.column_dominance.relative_gap_min)
+    analysis.row_dominance.min_relative_gap.max(analysis.column_dominance.min_relative_gap)
 }
 
 fn shape(analysis: &Analysis) -> Shape {
@@ -304,7 +304,7 @@ pub(crate) fn direct_flops_max(analysis: &Analysis) -> f64 {
 
 /// What a factorization may cost after an iterative method has stalled: as much time as the default limit of iterations.
 pub(crate) fn fallback_flops_max(analysis: &Analysis) -> f64 {
-    let iterations = Options::default().iterations_max as f64;
+    let iterations = Options::default().max_iterations as f64;
     let iteration_flops = 8.0 * analysis.nonzeros as f64;
     (DENSE_ADVANTAGE * iterations * iteration_flops).max(direct_flops_max(analysis))
 }
@@ -400,7 +400,7 @@ fn refuse_relaxation(analysis: &Analysis, rows: Rows, options: &Options) -> Resu
     }
     let limits = SearchLimits {
         entries_max: REFUTING_PRODUCTS_MAX * rows.values.len() as u64,
-        memory_bytes_max: options.memory_bytes_max,
+        max_memory_bytes: options.max_memory_bytes,
     };
     match bounds::find(rows, limits) {
         Err(fault) if fault.refutes() => refusal(format!(

@@ -53,11 +53,11 @@ impl Method {
             MethodName::Cg => Self::Cg(Cg::new(blueprint, candidate.flops_max)),
             MethodName::Bicgstab => Self::Bicgstab(Bicgstab::new(blueprint, candidate.flops_max)),
             MethodName::Gmres => {
-                Self::Gmres(Gmres::new(blueprint, options.restart, options.memory_bytes_max))
+                Self::Gmres(Gmres::new(blueprint, options.restart, options.max_memory_bytes))
             }
             MethodName::Direct | MethodName::Hybrid => Self::Direct(Box::new(Direct::new(
                 candidate.shape,
-                options.memory_bytes_max,
+                options.max_memory_bytes,
                 candidate.flops_max,
             ))),
         }

@@ -120,11 +120,11 @@ fn arrives(fall: f64, best: f64, window: u64, outlook: Outlook) -> bool {
 mod tests {
     use super::*;
 
-    fn check(norms: impl Iterator<Item = f64>, iterations_max: u64, code: Option<&str>) {
+    fn check(norms: impl Iterator<Item = f64>, max_iterations: u64, code: Option<&str>) {
         let mut watch = Watch::new(MethodName::Jacobi, 50, 0, 1.0);
         let found = norms.enumerate().find_map(|(index, norm)| {
             let iteration = index as u64 + 1;
-            let iterations_left = iterations_max.saturating_sub(iteration);
+            let iterations_left = max_iterations.saturating_sub(iteration);
             let outlook = Outlook { iteration, iterations_left, threshold: 1e-8 };
             watch.observe(norm, outlook)
         });

@@ -135,7 +135,7 @@ impl Blueprint {
 
     fn check_memory(self, vectors_bytes: u64, problem: &Problem) -> Result<(), StopReason> {
         let needed_bytes = self.predicted_bytes(problem).saturating_add(vectors_bytes);
-        let limit_bytes = problem.memory_bytes_max;
+        let limit_bytes = problem.max_memory_bytes;
         match needed_bytes > limit_bytes {
             true => Err(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes }),
             false => Ok(()),
@@ -148,7 +148,7 @@ impl Blueprint {
             PreconditionerName::None | PreconditionerName::Jacobi | PreconditionerName::Ilu => 0,
             PreconditionerName::Amg => {
                 let nonzeros = problem.rows.values.len() as u64;
-                Hierarchy::predicted_peak_bytes(nonzeros).min(problem.memory_bytes_max)
+                Hierarchy::predicted_peak_bytes(nonzeros).min(problem.max_memory_bytes)
             }
         }
     }

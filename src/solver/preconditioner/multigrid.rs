@@ -16,7 +16,7 @@ pub(super) fn hierarchy(
     vectors_bytes: u64,
     problem: &Problem,
 ) -> Result<(Hierarchy, Preparation), Advance> {
-    let limit_bytes = problem.memory_bytes_max.saturating_sub(vectors_bytes);
+    let limit_bytes = problem.max_memory_bytes.saturating_sub(vectors_bytes);
     let built = Hierarchy::build_unless(problem.rows, symmetry, limit_bytes, problem.unwanted);
     let hierarchy = built.map_err(|refusal| refused(refusal, method, vectors_bytes, problem))?;
     let description = describe(&hierarchy);
@@ -51,7 +51,7 @@ fn refused(
         }
         AmgRefusal::OutOfMemoryBudget { needed_bytes, .. } => StopReason::OutOfMemoryBudget {
             needed_bytes: needed_bytes.saturating_add(vectors_bytes),
-            limit_bytes: problem.memory_bytes_max,
+            limit_bytes: problem.max_memory_bytes,
         },
         // Both prove, up to the rounding of f32, that A is not positive definite.
         AmgRefusal::Indefinite { .. } | AmgRefusal::OffDiagonal { .. }

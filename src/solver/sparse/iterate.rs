@@ -22,7 +22,7 @@ pub(crate) struct Problem<'a> {
     /// Iterations done before this step, over all methods.
     pub iteration: u64,
     /// What the method's own vectors and factors may take.
-    pub memory_bytes_max: u64,
+    pub max_memory_bytes: u64,
     /// Set when nobody wants the result any more; what takes long looks at it.
     pub unwanted: &'a CancelToken,
 }
@@ -52,7 +52,7 @@ impl<'a> Problem<'a> {
             row_limits: &[],
             threshold: 0.0,
             iteration: 0,
-            memory_bytes_max: u64::MAX,
+            max_memory_bytes: u64::MAX,
             unwanted,
         }
     }

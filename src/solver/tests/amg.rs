@@ -77,14 +77,14 @@ fn solved(system: &LinearSystem, symmetry: Symmetry, tolerance: f64) -> Solved {
     solve(system.clone(), None, options).unwrap()
 }
 
-/// Solves to 1e-8 in at most `iterations_max`.
-fn check(name: &str, system: &LinearSystem, symmetry: Symmetry, iterations_max: u64) {
+/// Solves to 1e-8 in at most `max_iterations`.
+fn check(name: &str, system: &LinearSystem, symmetry: Symmetry, max_iterations: u64) {
     let Solved { outcome, x, iterations, .. } = solved(system, symmetry, 1e-8);
     let name = format!("{name}, n = {}", system.order());
     assert!(matches!(outcome, Outcome::Converged { .. }), "{name}: {outcome:?}");
     let norm = dot(system.rhs(), system.rhs()).sqrt();
     assert!(residual_norm(system, &x) <= 1.000_001e-8 * norm, "{name}");
-    assert!(iterations <= iterations_max, "{name}: {iterations} iterations, not {iterations_max}");
+    assert!(iterations <= max_iterations, "{name}: {iterations} iterations, not {max_iterations}");
 }
 
 /// `side` by `side` nodes; `weight(x, y, is_down)` of the edge to the right or down; Dirichlet all round.

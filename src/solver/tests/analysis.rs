@@ -178,7 +178,7 @@ proptest! {
         prop_assert_eq!(found.row_dominance.kind, expected_dominance(&dense));
         prop_assert_eq!(found.column_dominance.kind, expected_dominance(&mirror));
         let smallest = gaps(&dense).into_iter().fold(f64::INFINITY, f64::min);
-        prop_assert_eq!(found.row_dominance.gap_min, smallest);
+        prop_assert_eq!(found.row_dominance.min_gap, smallest);
         prop_assert_eq!(found.symmetry.values, dense == mirror);
         prop_assert_eq!(found.symmetry.pattern, (0..n).all(|i| (0..n).all(|j| (dense[i][j] != 0.0) == (mirror[i][j] != 0.0))));
         if let Some(first) = found.symmetry.first_asymmetry {
@@ -297,7 +297,7 @@ proptest! {
         }
         prop_assert_eq!((found.pattern, found.values), (pattern, first.is_none()));
         prop_assert_eq!(found.up_to_rounding(), is_rounding);
-        let told = found.relative_difference_max;
+        let told = found.max_relative_difference;
         prop_assert!(told == largest || (is_rounding && told < largest), "{told:e}, not {largest:e}");
         let named = found.first_asymmetry.map(|it| (it.row, it.col, it.value, it.mirrored));
         prop_assert_eq!(named, first);
@@ -310,7 +310,7 @@ proptest! {
         let turned = analysis_of_stored(n, stored.iter().map(|&(row, col, value)| (col, row, value)));
         prop_assert_eq!(&found.column_dominance, &turned.row_dominance);
         prop_assert_eq!(&found.row_dominance, &turned.column_dominance);
-        prop_assert_eq!(found.column_entries_max, turned.row_entries_max);
+        prop_assert_eq!(found.max_column_entries, turned.max_row_entries);
         prop_assert_eq!(found.norm_one, turned.norm_infinity);
         prop_assert_eq!(found.symmetric_part_gap, turned.symmetric_part_gap);
         prop_assert_eq!(found.structure.empty_columns, turned.structure.empty_rows);
@@ -397,7 +397,7 @@ proptest! {
         prop_assert_eq!(floating.row_dominance.kind, DominanceKind::Weak);
         prop_assert!(!floating.nonsingular() && !floating.m_matrix);
         prop_assert_eq!(&floating.definiteness, &Definiteness::Unknown);
-        prop_assert!(floating.prospects.iter().all(|found| found.verdict == Verdict::Possible));
+        prop_assert!(floating.suitability.iter().all(|found| found.verdict == Verdict::Possible));
 
         let grounded = analysed(&network(&resistances, &chords, 10f64.powi(exponent)));
         prop_assert_eq!(grounded.row_dominance.kind, DominanceKind::Irreducible);

@@ -274,7 +274,7 @@ fn no_estimate_is_given_where_nothing_supports_it() {
     assert_eq!(solver.error_bound().kind, BoundKind::None, "A is now nearly singular");
 
     let (a, b) = gallery::poisson_2d(40, 1).unwrap().into_parts();
-    let options = Options { method: MethodName::Cg, iterations_max: 1, ..Options::default() };
+    let options = Options { method: MethodName::Cg, max_iterations: 1, ..Options::default() };
     let mut solver = Solver::new(a, b, options).unwrap();
     assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::IterationLimit);
     assert_eq!(solver.error_bound().kind, BoundKind::None, "the iteration has failed");
@@ -283,7 +283,7 @@ fn no_estimate_is_given_where_nothing_supports_it() {
 #[test]
 fn values_near_underflow_cause_neither_a_livelock_nor_a_false_proof() {
     let scalar = |a: f64| Matrix::from_triplets(1, [(0, 0, a)]);
-    let options = Options { memory_bytes_max: 1, update_tolerance: 1e-300, ..Options::default() };
+    let options = Options { max_memory_bytes: 1, update_tolerance: 1e-300, ..Options::default() };
     let mut solver = Solver::new(scalar(0.01), [0.0], options).unwrap();
     solver.settle().unwrap();
     solver.apply(&Update::new().set_rhs(0, 1e-170).set_entry(0, 0, -1e-320)).unwrap();

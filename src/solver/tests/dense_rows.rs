@@ -135,10 +135,10 @@ proptest! {
         draws in proptest::collection::vec(0..1_000_000_u32, 64..128),
     ) {
         let (system, x) = bordered(n, borders, &draws);
-        let memory_bytes_max = 48 * 9 * system.nonzeros() as u64;
-        prop_assert!(memory_bytes_max < 24 * (n * n) as u64);
+        let max_memory_bytes = 48 * 9 * system.nonzeros() as u64;
+        prop_assert!(max_memory_bytes < 24 * (n * n) as u64);
         let method = MethodName::Direct;
-        let options = Options { method, memory_bytes_max, tolerance: 1e-13, ..Default::default() };
+        let options = Options { method, max_memory_bytes, tolerance: 1e-13, ..Default::default() };
         assert_found(&solve(system, None, options).unwrap(), &x);
     }
 }

@@ -52,12 +52,12 @@ fn a_solve_that_works_as_it_should_is_never_called_adrift() {
         for method in MethodName::ALL {
             for preconditioner in [None, Some(PreconditionerName::None)] {
                 let tolerance = 1e-13;
-                let iterations_max = 3_000;
+                let max_iterations = 3_000;
                 let options = Options {
                     method,
                     preconditioner,
                     tolerance,
-                    iterations_max,
+                    max_iterations,
                     ..Options::default()
                 };
                 let Some(mut engine) = engine(&system, options) else { continue };
@@ -125,7 +125,7 @@ fn every_correction_of_an_overrelaxed_solve_that_changes_it_leads_to_the_solutio
     let expected = [
         (Correction::Damp, MethodName::Jacobi, PreconditionerName::None, Some(0.8 * 1.1)),
         (Correction::Precondition, MethodName::Cg, PreconditionerName::Ilu, None),
-        (Correction::OtherMethod, MethodName::Cg, PreconditionerName::Jacobi, None),
+        (Correction::SwitchMethod, MethodName::Cg, PreconditionerName::Jacobi, None),
     ];
     for (correction, method, preconditioner, damping) in expected {
         let options = Options { method: MethodName::Jacobi, damping: 1.1, ..Options::default() };
@@ -244,7 +244,7 @@ fn a_live_state_that_was_altered_is_brought_back_whatever_is_done() {
         Correction::Damp,
         Correction::Precondition,
         Correction::Restart,
-        Correction::OtherMethod,
+        Correction::SwitchMethod,
         Correction::Repair,
     ];
     for correction in all {

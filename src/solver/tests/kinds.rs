@@ -198,7 +198,7 @@ fn iterative_methods_do_not_claim_what_closed_switches_hide() {
         let mut b: Vec<f64> = (0..n).map(|_| draws.whole(8) / 8.0).collect();
         b[0] += if is_held { closed } else { 0.0 };
         let method = [MethodName::Cg, MethodName::Bicgstab, MethodName::Gmres][seed as usize % 3];
-        let options = Options { method, iterations_max: 1_000, ..Default::default() };
+        let options = Options { method, max_iterations: 1_000, ..Default::default() };
         let said = solve(system_of(&a, b.clone()), options);
         if !matches!(said.outcome, Outcome::Converged { .. }) {
             continue;

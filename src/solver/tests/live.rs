@@ -424,11 +424,11 @@ fn check_storm(n: usize, entries: usize, seed: u64, by_push: bool) {
         let beside: f64 = (0..n).filter(|c| *c != row).map(|c| model.value(row, c).abs()).sum();
         model.value(row, row).abs() - beside
     };
-    let gap_min = (0..n).map(gap).fold(f64::INFINITY, f64::min);
-    assert!(gap_min > 0.0);
+    let min_gap = (0..n).map(gap).fold(f64::INFINITY, f64::min);
+    assert!(min_gap > 0.0);
     for (row, solution) in solution.iter().enumerate() {
         let error = (live.x(row) - solution).abs();
-        assert!(error <= 1.01 * threshold / gap_min, "row {row}: {error:e}, gap {gap_min:e}");
+        assert!(error <= 1.01 * threshold / min_gap, "row {row}: {error:e}, gap {min_gap:e}");
     }
 }
 

@@ -401,7 +401,7 @@ fn check_indefinite_grid(name: &str, steps: usize) {
         live.apply(&delta).unwrap();
         assert_eq!(live.settle(), None, "{name}, step {step}");
         match live.0.take_drain().engine {
-            Some(EngineName::Path) => by_path += 1,
+            Some(EngineName::FactorUpdate) => by_path += 1,
             Some(EngineName::Relaxation | EngineName::Iteration) | None => by_others += 1,
         }
         let (found, threshold) = (live.measure(), live.residual_threshold());

@@ -133,7 +133,7 @@ fn an_exact_guess_needs_no_iteration() {
 fn five_iterations_are_five_and_end_typed() {
     for method in [Jacobi, GaussSeidel, Cg, Bicgstab, Gmres] {
         let options = Options {
-            iterations_max: 5,
+            max_iterations: 5,
             preconditioner: match method {
                 Cg | Bicgstab | Gmres => Some(PreconditionerName::Jacobi),
                 _ => None,
@@ -142,7 +142,7 @@ fn five_iterations_are_five_and_end_typed() {
         };
         let system = system_of(&chain(200, 0.0), vec![1.0; 200]);
         let solved = solve(system.clone(), None, options).unwrap();
-        let Outcome::Stopped(StopReason::IterationLimit { iterations_max: 5, residual_norm: said }) =
+        let Outcome::Stopped(StopReason::IterationLimit { max_iterations: 5, residual_norm: said }) =
             solved.outcome
         else {
             panic!("{method}: {:?}", solved.outcome)
@@ -182,7 +182,7 @@ fn cg_meets_negative_curvature_on_an_indefinite_matrix() {
         let options = Options { preconditioner: Some(name), ..with(Cg) };
         // Multigrid refuses entries that are mostly positive before it knows.
         let is_multigrid = name == PreconditionerName::Amg;
-        let expected = if is_multigrid { "unsuited_preconditioner" } else { "indefinite" };
+        let expected = if is_multigrid { "unsuitable_preconditioner" } else { "indefinite" };
         assert_eq!(stop_code(&indefinite, &[1.0, -2.0, 0.5], options), expected, "{name}");
     }
     for method in [Direct, Hybrid] {
@@ -348,7 +348,7 @@ fn a_wrong_guess_is_refused() {
 #[test]
 fn a_factorisation_over_the_memory_budget_is_refused_before_it_starts() {
     let system = gallery::poisson_2d(60, 1).unwrap();
-    let tight = Options { memory_bytes_max: 200_000, ..with(Direct) };
+    let tight = Options { max_memory_bytes: 200_000, ..with(Direct) };
     let solved = solve(system.clone(), None, tight.clone()).unwrap();
     let Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes: 200_000 }) =
         solved.outcome
@@ -365,7 +365,7 @@ fn a_factorisation_over_the_memory_budget_is_refused_before_it_starts() {
 /// What `direct` says that it needs.
 fn predicted_bytes(system: &LinearSystem) -> u64 {
     // Enough for the quick look at a large graph, too little for any factor.
-    let tight = Options { memory_bytes_max: 1_000_000, ..with(Direct) };
+    let tight = Options { max_memory_bytes: 1_000_000, ..with(Direct) };
     let mut engine = Engine::new(system.clone(), Analysis::of(system), None, tight).unwrap();
     match engine.step() {
         Step::Finished(Outcome::Stopped(StopReason::OutOfMemoryBudget {
@@ -399,7 +399,7 @@ fn the_number_of_threads_never_changes_a_bit() {
         let bits = [1, 2, 4].map(|threads| {
             let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
             let options = Options {
-                iterations_max: 15,
+                max_iterations: 15,
                 preconditioner: match method {
                     Cg | Bicgstab | Gmres => Some(PreconditionerName::Jacobi),
                     _ => None,
@@ -541,7 +541,7 @@ fn the_residual_of_a_solution_beyond_the_range_is_that_of_what_is_announced() {
         let system = system_of(&dense, rhs);
         for method in MethodName::ALL {
             assert_honest(&system, None, with(method));
-            assert_honest(&system, None, Options { iterations_max: 1, ..with(method) });
+            assert_honest(&system, None, Options { max_iterations: 1, ..with(method) });
         }
     }
     let system = system_of(&vec![vec![1e-300]], vec![1e300]);
@@ -599,7 +599,7 @@ fn gmres_shortens_its_cycle_to_the_memory_it_may_use_and_says_so() {
     let options = |vectors: u64| Options {
         preconditioner: none,
         restart: 50,
-        memory_bytes_max: vectors * vector_bytes,
+        max_memory_bytes: vectors * vector_bytes,
         ..with(Gmres)
     };
     let opened = |options| Engine::new(system.clone(), Analysis::of(&system), None, options);
@@ -637,10 +637,10 @@ fn no_method_sets_up_more_than_its_budget_and_the_prediction_is_what_it_then_hol
         // Multigrid asks for its memory piece by piece as it coarsens.
         .filter(|(_, preconditioner)| *preconditioner != PreconditionerName::Amg)
     {
-        let options = |memory_bytes_max| Options {
+        let options = |max_memory_bytes| Options {
             preconditioner: Some(preconditioner),
             restart: 5,
-            memory_bytes_max,
+            max_memory_bytes,
             ..with(method)
         };
         let open = |bytes| {
@@ -721,7 +721,7 @@ fn hybrid_says_what_it_chose_and_why() {
 #[test]
 fn direct_refuses_a_large_graph_without_separators_before_it_orders_it() {
     let system = gallery::page_rank(16, 400_000, 1).unwrap();
-    let tight = Options { memory_bytes_max: 200_000_000, ..with(Direct) };
+    let tight = Options { max_memory_bytes: 200_000_000, ..with(Direct) };
     let mut engine = Engine::new(system.clone(), Analysis::of(&system), None, tight).unwrap();
     let Step::Finished(Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, .. })) =
         engine.step()
@@ -955,12 +955,12 @@ fn options() -> impl Strategy<Value = Options> {
     let sizes = (1..6_usize, proptest::sample::select(vec![0_u64, 3, 60, 400]));
     let tolerance = proptest::sample::select(vec![1e-4, 1e-9, 1e-19]);
     (method, preconditioner, damping, sizes, tolerance).prop_map(
-        |(method, preconditioner, damping, (restart, iterations_max), tolerance)| Options {
+        |(method, preconditioner, damping, (restart, max_iterations), tolerance)| Options {
             method,
             preconditioner,
             damping,
             restart,
-            iterations_max,
+            max_iterations,
             tolerance,
             ..Default::default()
         },
@@ -996,7 +996,7 @@ fn a_state_that_has_left_the_range_in_an_empty_column_is_not_announced() {
     let rhs = vec![2.0, 0.0, 0.0, 0.0, 0.0, -0.8303576827800806, 0.0, 0.0, 0.49354570772107853];
     let guess = rhs.iter().map(|b| b * 1e150).collect();
     let options =
-        Options { tolerance: 1e-9, iterations_max: 400, auto_correction: false, ..with(Bicgstab) };
+        Options { tolerance: 1e-9, max_iterations: 400, auto_correction: false, ..with(Bicgstab) };
     assert_honest(&system_of(&dense, rhs), Some(guess), options);
 }
 
@@ -1023,7 +1023,7 @@ proptest! {
     #[test]
     fn dominant_systems_are_solved_by_all_methods_that_take_them((dense, rhs) in with_rhs(1..40, dominant)) {
         for method in [Jacobi, GaussSeidel, Bicgstab, Gmres, Direct, Hybrid] {
-            let options = Options { iterations_max: 2_000, ..with(method) };
+            let options = Options { max_iterations: 2_000, ..with(method) };
             let outcome = outcome_of(&dense, &rhs, options.clone()).unwrap();
             // BiCGStab alone may break down on an unlucky residual.
             if method == Bicgstab && !matches!(outcome, Outcome::Converged { .. }) {
@@ -1046,7 +1046,7 @@ proptest! {
             let options = Options { preconditioner: Some(name), ..with(Cg) };
             // Multigrid does not take mostly positive entries, however definite they are.
             let is_unsuited = name == PreconditionerName::Amg
-                && stop_code(&dense, &rhs, options.clone()) == "unsuited_preconditioner";
+                && stop_code(&dense, &rhs, options.clone()) == "unsuitable_preconditioner";
             if !is_unsuited {
                 assert_solves(&dense, &rhs, options);
             }
@@ -1061,10 +1061,10 @@ proptest! {
         let alone = |method| Options { auto_correction: false, ..with(method) };
         prop_assert_eq!(stop_code(&dense, &rhs, alone(Gmres)), "converged");
         // It may break down on an unlucky residual, but not for its preconditioner.
-        prop_assert_ne!(stop_code(&dense, &rhs, alone(Bicgstab)), "unsuited_preconditioner");
+        prop_assert_ne!(stop_code(&dense, &rhs, alone(Bicgstab)), "unsuitable_preconditioner");
         for method in [Gmres, Bicgstab] {
             let asked = Options { preconditioner: Some(PreconditionerName::Ilu), ..alone(method) };
-            prop_assert_eq!(stop_code(&dense, &rhs, asked), "unsuited_preconditioner");
+            prop_assert_eq!(stop_code(&dense, &rhs, asked), "unsuitable_preconditioner");
         }
         assert_solves(&dense, &rhs, with(Hybrid));
     }
@@ -1084,7 +1084,7 @@ proptest! {
 /// `hybrid` must find the solution.
 fn check_any(dense: &Dense, rhs: &[f64]) {
     for method in MethodName::ALL {
-        let options = Options { iterations_max: 500, ..with(method) };
+        let options = Options { max_iterations: 500, ..with(method) };
         if let Err(refusal) = outcome_of(dense, rhs, options) {
             let solvable_anyway = matches!(method, Direct | Hybrid) && well_conditioned(dense);
             assert!(!solvable_anyway, "{method}: {refusal}");

@@ -61,13 +61,13 @@ fn iterations_stay_few_whatever_the_size() {
             (gallery::poisson_2d(side, 1).unwrap(), gallery::convection_diffusion(side, 50.0, 1));
         let wind = wind.unwrap();
         let all = [(&plain, Cg, 14), (&plain, Bicgstab, 9), (&plain, Gmres, 16)];
-        for (system, method, iterations_max) in
+        for (system, method, max_iterations) in
             all.into_iter().chain([(&wind, Bicgstab, 11), (&wind, Gmres, 20)])
         {
             let solved = judged(system, multigrid(method)).unwrap();
             let found = (code(&solved), solved.iterations);
             assert_eq!(found.0, "converged", "{method}, {side}");
-            assert!(found.1 <= iterations_max, "{method}, {side}: {} iterations", found.1);
+            assert!(found.1 <= max_iterations, "{method}, {side}: {} iterations", found.1);
         }
     }
 }
@@ -95,7 +95,7 @@ fn tight_tolerances_are_met_although_the_cycle_rounds_to_f32() {
 fn set_up_and_vectors_count_against_the_memory() {
     let system = gallery::poisson_2d(100, 1).unwrap();
     for method in [Cg, Bicgstab, Gmres] {
-        let tight = Options { memory_bytes_max: 1_000_000, ..multigrid(method) };
+        let tight = Options { max_memory_bytes: 1_000_000, ..multigrid(method) };
         let solved = judged(&system, tight).unwrap();
         let Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes }) =
             solved.outcome
@@ -106,7 +106,7 @@ fn set_up_and_vectors_count_against_the_memory() {
     }
     // What is held stays within what was allowed, and a shorter basis makes room.
     let limit = 12_000_000;
-    let options = Options { memory_bytes_max: limit, restart: 300, ..multigrid(Gmres) };
+    let options = Options { max_memory_bytes: limit, restart: 300, ..multigrid(Gmres) };
     let mut engine = Engine::new(system.clone(), Analysis::of(&system), None, options).unwrap();
     let before = engine.memory_bytes();
     let foreseen = engine.next_step_bytes();
@@ -139,8 +139,8 @@ fn what_it_is_not_for_ends_by_type_and_hybrid_goes_on() {
     let shifted = shifted_grid(30, 0.04);
     let positive = system_of(&tridiagonal(400, 2.5, 1.0), noise(400));
     for (system, in_cg, elsewhere) in [
-        (&shifted, "indefinite", "unsuited_preconditioner"),
-        (&positive, "unsuited_preconditioner", "unsuited_preconditioner"),
+        (&shifted, "indefinite", "unsuitable_preconditioner"),
+        (&positive, "unsuitable_preconditioner", "unsuitable_preconditioner"),
     ] {
         assert_eq!(code(&judged(system, multigrid(Cg)).unwrap()), in_cg);
         for method in [Bicgstab, Gmres] {
@@ -332,7 +332,7 @@ proptest! {
         let n = dense.len();
         let system = system_of(&dense, noise(n));
         for method in [Cg, Bicgstab, Gmres, Hybrid] {
-            let options = Options { tolerance: 1e-9, iterations_max: 400, ..multigrid(method) };
+            let options = Options { tolerance: 1e-9, max_iterations: 400, ..multigrid(method) };
             let solved = match judged(&system, options) {
                 Ok(solved) => solved,
                 Err(refusal) => {
@@ -357,7 +357,7 @@ proptest! {
                     continue;
                 }
                 // Where coarsening would fill in, a method that was asked for says so.
-                (_, "unsuited_preconditioner") if method != Hybrid => continue,
+                (_, "unsuitable_preconditioner") if method != Hybrid => continue,
                 (Kind::MMatrix | Kind::Jumps | Kind::Wind | Kind::Hubs, found) => {
                     prop_assert_eq!(found, "converged", "{:?}, {}", kind, method);
                 }

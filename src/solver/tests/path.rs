@@ -10,7 +10,7 @@ use crate::direct::updatable::{ChangeRefusal, PathEngine, PathLimits, PathPlan, 
 use crate::tests::support::{Dense, dense_solution, grid, system_of};
 use crate::{CsrMatrix, gallery};
 
-const ROOMY: PathLimits = PathLimits { memory_bytes_max: 1 << 32, flops_max: 1e12 };
+const ROOMY: PathLimits = PathLimits { max_memory_bytes: 1 << 32, flops_max: 1e12 };
 
 fn plan(system: &LinearSystem) -> PathPlan {
     PathPlan::of(system.rows(), ROOMY).expect("a plan")
@@ -390,7 +390,7 @@ fn matrices_that_need_pivoting_are_refused_with_the_reason() {
 fn what_does_not_fit_is_refused_before_it_is_built() {
     let system = gallery::poisson_2d(40, 1).unwrap();
     let forecast = plan(&system).forecast();
-    let tight = PathLimits { memory_bytes_max: forecast.peak_bytes - 1, ..ROOMY };
+    let tight = PathLimits { max_memory_bytes: forecast.peak_bytes - 1, ..ROOMY };
     let refusal = PathPlan::of(system.rows(), tight).unwrap_err();
     let needed_bytes = forecast.peak_bytes;
     let limit_bytes = needed_bytes - 1;
@@ -400,7 +400,7 @@ fn what_does_not_fit_is_refused_before_it_is_built() {
     assert!(matches!(refusal, PathRefusal::OutOfWorkBudget { .. }));
     // A wide random graph is given up before it is ordered, which would take minutes.
     let wide = gallery::diagonally_dominant(60_000, 300_000, 1).unwrap();
-    let small = PathLimits { memory_bytes_max: 64 << 20, ..ROOMY };
+    let small = PathLimits { max_memory_bytes: 64 << 20, ..ROOMY };
     let refusal = PathPlan::of(wide.rows(), small).unwrap_err();
     assert!(matches!(refusal, PathRefusal::OutOfMemoryBudget { .. }));
 }

@@ -40,7 +40,7 @@ pub fn solve(
     options: Options,
 ) -> Result<Solved, Refusal> {
     let analysis = Analysis::of(&system);
-    let steps_max = options.iterations_max + 100;
+    let steps_max = options.max_iterations + 100;
     let mut engine = Engine::new(system, analysis, guess, options)?;
     let mut steps = vec![];
     loop {

@@ -15,13 +15,13 @@ pub struct Accuracy {
     /// Bound on `‖x* − x‖∞`, where `x*` is the exact solution for `A` and `b` as they are stored.
     pub error_bound: StatedBound,
     /// A warning, if fewer than three digits of `x` are certain.
-    pub certainty: Option<String>,
+    pub accuracy_warning: Option<String>,
     /// Whether rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
     pub rounding_limited: bool,
     /// If `A` is singular: the parts of `x` that it does not determine, at most 100.
     pub undetermined: Vec<Undetermined>,
     /// The number of further such parts.
-    pub undetermined_more: usize,
+    pub undetermined_omitted: usize,
 }
 
 impl Accuracy {
@@ -29,15 +29,15 @@ impl Accuracy {
     pub fn of_bound(error_bound: StatedBound) -> Self {
         Self {
             error_bound,
-            certainty: None,
+            accuracy_warning: None,
             rounding_limited: false,
             undetermined: vec![],
-            undetermined_more: 0,
+            undetermined_omitted: 0,
         }
     }
 
     /// What is to be said of an `x` with this relative error, which rounding of `A` would change by `sensitivity`.
-    pub(crate) fn certainty(error: f64, sensitivity: f64) -> Option<&'static str> {
+    pub(crate) fn accuracy_warning(error: f64, sensitivity: f64) -> Option<&'static str> {
         match (error, sensitivity) {
             (NO_DIGIT.., _) => Some("no digit of x is certain"),
             (THREE_DIGITS.., _) => Some("fewer than three digits of x are certain"),

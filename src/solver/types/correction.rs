@@ -22,7 +22,7 @@ pub enum Correction {
     /// anew.
     Restart,
     /// Goes on with what `hybrid` would choose.
-    OtherMethod,
+    SwitchMethod,
     /// Rows of `A` that are not what was accepted are mended from the second copy, where there is one.
     Repair,
 }
@@ -35,7 +35,7 @@ impl Correction {
             Self::Damp => "damp",
             Self::Precondition => "precondition",
             Self::Restart => "restart",
-            Self::OtherMethod => "other_method",
+            Self::SwitchMethod => "switch_method",
             Self::Repair => "repair",
         }
     }

@@ -156,7 +156,7 @@ pub struct Options {
     /// is accurate enough; time stepping usually needs the default.
     pub update_tolerance: f64,
     /// Maximum number of iterations, at least 1. Default: 10,000.
-    pub iterations_max: u64,
+    pub max_iterations: u64,
     /// Weight of a `jacobi` or `gauss_seidel` correction, in `(0, 2)`. Default: 1.
     pub damping: f64,
     /// Row order of `gauss_seidel`. Default: forward.
@@ -167,7 +167,7 @@ pub struct Options {
     /// Default: `false`.
     pub auto_correction: bool,
     /// Memory limit for factors, preconditioners and work vectors, in bytes. Default: 4 GiB.
-    pub memory_bytes_max: u64,
+    pub max_memory_bytes: u64,
 }
 
 impl Default for Options {
@@ -177,12 +177,12 @@ impl Default for Options {
             preconditioner: None,
             tolerance: 1e-8,
             update_tolerance: 1e-6,
-            iterations_max: 10_000,
+            max_iterations: 10_000,
             damping: 1.0,
             sweep: Sweep::Forward,
             restart: 50,
             auto_correction: false,
-            memory_bytes_max: 4 << 30,
+            max_memory_bytes: 4 << 30,
         }
     }
 }
@@ -214,10 +214,10 @@ impl Options {
                 self.update_tolerance.to_string(),
             ),
             (
-                self.iterations_max >= 1,
+                self.max_iterations >= 1,
                 "max_iterations",
                 "at least 1",
-                self.iterations_max.to_string(),
+                self.max_iterations.to_string(),
             ),
             (
                 self.damping > 0.0 && self.damping < 2.0,
@@ -227,10 +227,10 @@ impl Options {
             ),
             ((1..=1_000).contains(&self.restart), "restart", "1 to 1000", self.restart.to_string()),
             (
-                self.memory_bytes_max > 0,
-                "memory_bytes_max",
+                self.max_memory_bytes > 0,
+                "max_memory_bytes",
                 "at least 1",
-                self.memory_bytes_max.to_string(),
+                self.max_memory_bytes.to_string(),
             ),
         ];
         checks

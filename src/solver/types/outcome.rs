@@ -95,8 +95,8 @@ pub enum Outcome {
 /// Why a solve ended without meeting its tolerance. `x` keeps the best finite state.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum StopReason {
-    #[error("reached max_iterations = {iterations_max} at residual norm {residual_norm:.3e}")]
-    IterationLimit { iterations_max: u64, residual_norm: f64 },
+    #[error("reached max_iterations = {max_iterations} at residual norm {residual_norm:.3e}")]
+    IterationLimit { max_iterations: u64, residual_norm: f64 },
     /// A quantity that the method divides by vanished.
     #[error("{method} broke down at iteration {iteration}: {quantity} vanished")]
     Breakdown { method: MethodName, iteration: u64, quantity: &'static str },
@@ -118,7 +118,7 @@ pub enum StopReason {
     Singular { evidence: String },
     /// `A` is singular and `b` does not suit it: no `x` solves all rows.
     #[error("no x solves the system to working precision: {evidence}")]
-    Inconsistent { evidence: String, way_out: String },
+    Inconsistent { evidence: String, hint: String },
     /// The residual stopped improving above the tolerance, and rounding errors are too large to accept `x`.
     #[error(
         "residual norm {residual_norm:.3e} is at the rounding limit {rounding_limit:.3e}, above the tolerance"
@@ -127,7 +127,7 @@ pub enum StopReason {
     /// The preconditioner cannot be set up for this matrix.
     #[error("{preconditioner} does not suit the matrix: {evidence}")]
     Unsuited { preconditioner: PreconditionerName, evidence: String },
-    #[error("{needed_bytes} bytes would be needed, more than memory_bytes_max = {limit_bytes}")]
+    #[error("{needed_bytes} bytes would be needed, more than max_memory_bytes = {limit_bytes}")]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
     /// Numbers in memory are not those that were accepted, and there is no second copy.
     #[error(

@@ -36,7 +36,7 @@ pub enum Freedom {
     /// The same constant can be added to all unknowns of the part. Their rows sum to 0.
     Constant,
     /// The unknown can have any value, because its column is empty.
-    Anything,
+    Arbitrary,
     /// Multiples of one vector.
     Vector,
 }
@@ -53,7 +53,7 @@ impl Undetermined {
     }
 
     /// Returns a hint on how to make the solution unique.
-    pub fn way_out(&self) -> String {
+    pub fn hint(&self) -> String {
         let Self { row, col, excess, .. } = self;
         match self.is_balanced() {
             true => format!(
@@ -94,11 +94,11 @@ impl Undetermined {
                     "nothing holds {named}, and their b is not in balance: it is off by {excess:.6e}"
                 )
             }
-            (Freedom::Anything, true) => format!("no row names {named}: any value will do"),
+            (Freedom::Arbitrary, true) => format!("no row names {named}: any value will do"),
             (Freedom::Vector, true) => format!(
                 "row {row} follows from the others: multiples of one vector may be added to {named}"
             ),
-            (Freedom::Anything, false) => format!(
+            (Freedom::Arbitrary, false) => format!(
                 "nothing holds {named}, and row {row} leaves {excess:.6e} of its b unexplained"
             ),
             (Freedom::Constant | Freedom::Vector, false) => format!(

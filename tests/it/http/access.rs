@@ -48,7 +48,8 @@ impl Key {
     /// One more for somebody who may have others.
     pub fn again(key: &str, name: &str, tenant: &str, may: &str) -> Self {
         let hash = KeyHash::of(key);
-        let line = format!("- {{name: {name}, tenant: {tenant}, may: [{may}], hash: {hash}}}");
+        let line =
+            format!("- {{name: {name}, tenant: {tenant}, permissions: [{may}], hash: {hash}}}");
         Self { key: key.to_owned(), line }
     }
 

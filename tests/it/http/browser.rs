@@ -60,8 +60,8 @@ pub fn check_restart(
     let file = folder.path().join("sessions");
     let arguments = [arguments, &["--store", file.to_str().unwrap()]].concat();
     let mut server = Process::start(&arguments);
-    let listens_at = server.address;
-    let address = through(listens_at);
+    let subscriber_node = server.address;
+    let address = through(subscriber_node);
     let body = r#"{"matrix": [[4, 0, 0], [0, 4, 0], [0, 0, 4]], "vector": [4, 8, 8],
                    "options": {"live": true}}"#;
     let opened = post_json(address, "/api/v1/sessions", body).json();
@@ -73,7 +73,7 @@ pub fn check_restart(
     };
     let mut node = Command::new("node")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .args(["tests/browser/restart.mjs", &format!("{scheme}://{listens_at}/"), session])
+        .args(["tests/browser/restart.mjs", &format!("{scheme}://{subscriber_node}/"), session])
         .stdout(Stdio::piped())
         .spawn()
         .expect("node is installed: `.ci/run setup` sees to it");
@@ -82,7 +82,7 @@ pub fn check_restart(
     change(r#"{"rhs_updates": [{"index": 1, "new_value": 20}]}"#);
     server.signal("-TERM");
     assert!(server.wait().unwrap().success());
-    let _server = Process::start_at(listens_at, &arguments);
+    let _server = Process::start_at(subscriber_node, &arguments);
     change(r#"{"rhs_updates": [{"index": 0, "old_value": 4, "new_value": 12}]}"#);
     let seen: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
     assert!(node.wait().unwrap().success());
@@ -107,10 +107,10 @@ pub fn check_restart(
 #[test]
 fn a_stalled_stream_of_http_2_is_reset_and_the_others_go_on() {
     let server = TestServer::with(|_, node| {
-        node.stall_limit = std::time::Duration::from_millis(500);
+        node.stall_timeout = std::time::Duration::from_millis(500);
     });
     let seen = browse(&server, "http2_stall.mjs");
-    assert_eq!(seen["reason"], "listener_gone", "{seen}");
+    assert_eq!(seen["reason"], "subscriber_disconnected", "{seen}");
     assert!(seen["more"].as_u64() > Some(1_000_000), "the other stream went on: {seen}");
     assert!(seen["code"].as_u64() > Some(0), "the stalled one was reset: {seen}");
     assert_eq!(seen["connection_closed"], false, "{seen}");

@@ -35,7 +35,7 @@ pub fn of_answer(request: &str, status: u16, media_type: Option<&str>) -> Option
     let media_type = media_type.map(|name| name.split(';').next().unwrap_or(name).trim());
     let Some(operation) = operation(request) else {
         // Not served at all, which every address and method may say.
-        let codes = ["not-found", "method-not-allowed", "foreign-origin", "unknown-host"];
+        let codes = ["not-found", "method-not-allowed", "origin-not-allowed", "host-not-allowed"];
         assert!(media_type.is_none() || status >= 400, "{what} is not described");
         let form = Form::Problem(validator("Problem"), codes.map(str::to_owned).to_vec());
         return media_type.map(|_| Reading { what, form, text: vec![] });

@@ -145,7 +145,7 @@ fn each_update_of_an_array_and_each_line_is_answered_for_itself() {
     let answer = post_json(server.address, path, &json!(lines).to_string());
     assert_eq!(answer.status, 200);
     let answer = answer.json();
-    assert_eq!((&answer["accepted"], &answer["refused"]), (&json!(0), &json!(3)), "{answer}");
+    assert_eq!((&answer["accepted"], &answer["rejected"]), (&json!(0), &json!(3)), "{answer}");
     let problems: Vec<&Value> =
         answer["results"].as_array().unwrap().iter().map(|result| &result["problem"]).collect();
     assert_eq!(problems[0]["type"], "/problems/unknown-session");
@@ -164,7 +164,7 @@ fn each_update_of_an_array_and_each_line_is_answered_for_itself() {
     assert_eq!(numbers[..4], [&json!(2), &json!(3), &json!(4), &json!(5)]);
     let types: Vec<&Value> = answers.iter().map(|answer| &answer["problem"]["status"]).collect();
     assert_eq!(types[..4], [&json!(404), &json!(422), &json!(422), &json!(400)]);
-    let end = json!({"type": "end", "accepted": 0, "duplicates": 0, "refused": 4});
+    let end = json!({"type": "end", "accepted": 0, "duplicates": 0, "rejected": 4});
     assert_eq!(answers[4], end);
 }
 

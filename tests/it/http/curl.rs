@@ -95,7 +95,7 @@ fn a_rebound_name_is_refused_over_either_version_of_http() {
         let (document, status) = answer.rsplit_once('\n').unwrap();
         assert_eq!(status, "421", "{version}: {answer}");
         let document: Value = serde_json::from_str(document).unwrap();
-        assert_eq!(document["type"], "/problems/unknown-host");
+        assert_eq!(document["type"], "/problems/host-not-allowed");
     }
 }
 

@@ -52,7 +52,7 @@ fn a_server_whose_log_nobody_reads_any_more_does_the_same() {
 
 #[test]
 fn a_draining_server_says_so_and_takes_nothing_new() {
-    let mut process = Process::start(&["--drain-limit", "20s", "--stall-limit", "15s"]);
+    let mut process = Process::start(&["--drain-timeout", "20s", "--stall-timeout", "15s"]);
     let address = process.address;
     // A reader that takes nothing holds the drain up.
     let stalled = post_json(address, "/api/v1/solve-stream", &endless(50));
@@ -126,8 +126,13 @@ fn await_draining(address: std::net::SocketAddr) -> Value {
 
 #[test]
 fn a_duration_that_would_end_everything_at_once_is_refused() {
-    let flags =
-        ["--heartbeat", "--stall-limit", "--max-session-duration", "--retention", "--drain-limit"];
+    let flags = [
+        "--heartbeat",
+        "--stall-timeout",
+        "--max-session-duration",
+        "--retention",
+        "--drain-timeout",
+    ];
     for flag in flags {
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
             // An address that nobody has: if the flag were taken, the server still would not start.

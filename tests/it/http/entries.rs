@@ -48,7 +48,7 @@ fn check(answer: &Value, x: &[f64], asked: &[usize], part: f64, rounding: f64) {
         assert!((value - x[index]).abs() <= bound + rounding, "{entry}, {}", x[index]);
         assert!(bound <= part * x[index].abs() * (1.0 + 1e-9), "{entry}");
         assert!(entry["error_bound"]["relative"].as_f64().unwrap() <= part * (1.0 + 1e-9));
-        assert!(entry["touched_entries"].as_u64().unwrap() > 0 && entry["took_ms"].is_number());
+        assert!(entry["touched_entries"].as_u64().unwrap() > 0 && entry["elapsed_ms"].is_number());
         assert!(!entry["reasons"].as_array().unwrap().is_empty());
     }
 }
@@ -104,7 +104,7 @@ fn a_grid_uploaded_as_files_is_solved_and_its_errors_estimated() {
         assert_eq!(entry["error_bound"]["kind"], "estimated", "{entry}");
         assert!(entry["error_bound"]["absolute"].as_f64().unwrap() <= 1e-6, "{entry}");
     }
-    assert!(answer["set_up"]["finding"].as_str().unwrap().contains("not dominant"), "{answer}");
+    assert!(answer["setup"]["summary"].as_str().unwrap().contains("not dominant"), "{answer}");
     let again = curl(&["-F", &matrix, "-F", &vector, "-F", "options={}", &url]);
     let problem: Value = serde_json::from_str(&again).unwrap();
     assert_eq!(problem["errors"][0]["pointer"], "options/entries", "{problem}");
@@ -166,7 +166,7 @@ fn bad_requests_name_the_place() {
 fn budgets_end_the_search_with_what_is_known() {
     let server = TestServer::start();
     let system = gallery::heat_step(60, 2.5, 5).unwrap();
-    let members = json!({"entries": [1830], "accuracy": 1e-9, "touched_entries_max": 90_000});
+    let members = json!({"entries": [1830], "accuracy": 1e-9, "max_touched_entries": 90_000});
     let answer = ask(&server, &system, members);
     let entry = &answer["entries"][0];
     assert_eq!(

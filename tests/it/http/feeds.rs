@@ -68,7 +68,7 @@ fn a_session_gets_what_is_sent_to_its_feeds_after_its_opening_once_however_it_is
         (&results[0]["status"], &results[0]["position"]),
         (&json!("duplicate"), &first["position"])
     );
-    assert_eq!(code_of(&results[1]["problem"]), "update-name-taken");
+    assert_eq!(code_of(&results[1]["problem"]), "idempotency-conflict");
     assert_eq!(answer["accepted"], 2, "{answer}");
 
     let lines = format!("{0}\n{0}\n", addition("prices", 4, None));
@@ -80,7 +80,7 @@ fn a_session_gets_what_is_sent_to_its_feeds_after_its_opening_once_however_it_is
     let last = socket.next_of("cost_acknowledgement");
 
     assert_eq!((sum(at, &early), sum(at, &late)), (27.0, 24.0));
-    let cursor = json!({"feed": "prices", "position": last["position"], "refused": 0, "gaps": 0});
+    let cursor = json!({"feed": "prices", "position": last["position"], "rejected": 0, "gaps": 0});
     assert_eq!(get(at, &late).json()["feeds"], json!([cursor]));
 }
 
@@ -93,10 +93,10 @@ fn a_refusal_is_told_and_outlasts_a_kill_as_the_feed_does() {
     let session = open(server.address, "", json!(["prices"]));
     let stale = json!({"feed": "prices", "rhs_updates": [{"index": 0, "old_value": 3, "new_value": 1_000}]});
     for update in [addition("prices", 1, None), stale] {
-        assert_eq!(send(server.address, update)["durability"], "kept");
+        assert_eq!(send(server.address, update)["durability"], "durable");
         assert_eq!(sum(server.address, &session), 1.0);
     }
-    assert_eq!(code_of(&first_error(server.address, &session)), "feed-update-refused");
+    assert_eq!(code_of(&first_error(server.address, &session)), "feed-update-rejected");
     // From now on the refused update would fit.
     let direct = r#"{"delta_costs": {"indices": [0], "values": [2]}}"#;
     assert_eq!(post_json(server.address, &format!("{session}/costs"), direct).status, 200);
@@ -107,7 +107,7 @@ fn a_refusal_is_told_and_outlasts_a_kill_as_the_feed_does() {
         assert_eq!(send(server.address, addition("prices", 4, Some(1)))["status"], status);
     }
     let cursor = &get(server.address, &session).json()["feeds"][0];
-    assert_eq!([&cursor["refused"], &cursor["gaps"]], [1, 0]);
+    assert_eq!([&cursor["rejected"], &cursor["gaps"]], [1, 0]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::http::client::{Response, get, post_json, request};
 use crate::http::server::TestServer;
 use crate::numpy::claiming;
 
-const SOLVE: &str = "POST /api/v1/solve-stream?x_partial_max=all";
+const SOLVE: &str = "POST /api/v1/solve-stream?max_x_partial_entries=all";
 
 fn post_file(server: &TestServer, body: &[u8]) -> Response {
     request(server.address, SOLVE, &[("content-type", "text/x-matrix-market")], body)

@@ -134,7 +134,7 @@ impl Sender {
 
     fn note(&mut self, update: Update, answer: &Value, expected: &str) {
         assert_eq!(answer["status"], expected, "{answer} to {update:?}");
-        assert_eq!(answer["durability"], "kept", "{answer}");
+        assert_eq!(answer["durability"], "durable", "{answer}");
         let version = answer["system_version"].as_u64().unwrap();
         assert!(version > self.system_version, "{version} after {}", self.system_version);
         self.system_version = version;
@@ -263,19 +263,22 @@ fn a_redis_that_is_gone_for_a_while_is_told_and_made_up_for() {
         post_json(server.address, "/api/v1/swarm/costs", &text).json()["durability"].clone()
     };
     let health = || get(server.address, "/api/v1/health").json()["status"].clone();
-    assert_eq!((send(), health()), ("kept".into(), "ok".into()));
+    assert_eq!((send(), health()), ("durable".into(), "ok".into()));
     let open_another = || post_json(server.address, "/api/v1/sessions", &opening(&system)).json();
     let delete = |session: &Value| {
         let path = format!("DELETE /api/v1/sessions/{}", session["session_id"].as_str().unwrap());
         request(server.address, &path, &[], b"")
     };
     let kept = open_another();
-    assert_eq!((&opened["durability"], &kept["durability"]), (&json!("kept"), &json!("kept")));
+    assert_eq!(
+        (&opened["durability"], &kept["durability"]),
+        (&json!("durable"), &json!("durable"))
+    );
     redis.kill();
-    assert_eq!((send(), health()), ("not_kept".into(), "degraded".into()));
-    let not_kept = open_another();
-    assert_eq!(not_kept["durability"], "not_kept");
-    for session in [&kept, &not_kept, &kept] {
+    assert_eq!((send(), health()), ("not_durable".into(), "degraded".into()));
+    let not_durable = open_another();
+    assert_eq!(not_durable["durability"], "not_durable");
+    for session in [&kept, &not_durable, &kept] {
         let problem = delete(session).json();
         assert_eq!(problem["type"], "/problems/store-unavailable", "{problem}");
         assert_eq!(problem["status"], 503);
@@ -283,10 +286,10 @@ fn a_redis_that_is_gone_for_a_while_is_told_and_made_up_for() {
     redis.go_on();
     for is_kept in [false, true] {
         let said = frames.find(|frame| frame["type"] == "durability").unwrap();
-        assert_eq!(said["kept"], is_kept, "{said}");
+        assert_eq!(said["durable"], is_kept, "{said}");
     }
-    assert_eq!((delete(&kept).status, delete(&not_kept).status), (404, 404));
-    assert_eq!((send(), health()), ("kept".into(), "ok".into()));
+    assert_eq!((delete(&kept).status, delete(&not_durable).status), (404, 404));
+    assert_eq!((send(), health()), ("durable".into(), "ok".into()));
     server.kill();
     let server = Process::start(&arguments);
     let sessions = get(server.address, "/api/v1/status").json()["sessions"].clone();
@@ -318,7 +321,7 @@ fn a_stopped_server_goes_on_where_it_was_and_its_listeners_with_it() {
         let text = sender.text(&session, &update);
         let answer = post_json(server.address, "/api/v1/swarm/costs", &text).json();
         assert_eq!(
-            (&answer["status"], &answer["durability"], &answer["kept_within_ms"]),
+            (&answer["status"], &answer["durability"], &answer["durable_within_ms"]),
             (&"accepted".into(), &"pending".into(), &50.into())
         );
         judge.apply(&update);
@@ -354,8 +357,8 @@ fn a_stopped_server_goes_on_where_it_was_and_its_listeners_with_it() {
     }
     let find = |name: &str| read.iter().find(|frame| frame["type"] == name).unwrap();
     assert!(find("session_opened")["sequence"].as_u64() > last["sequence"].as_u64());
-    assert_eq!(find("restored")["kept_version"], 5);
-    assert_eq!(find("restored")["restorations"], 1);
+    assert_eq!(find("restored")["durable_version"], 5);
+    assert_eq!(find("restored")["epoch"], 1);
     assert_eq!(find("gap")["from_sequence"], seen + 1);
     // It may have been taken before the session has solved what it begins with.
     let snapshot = find("snapshot");
@@ -393,7 +396,7 @@ fn records_that_were_altered_are_reported_and_never_served() {
             let update = sender.draw();
             let text = sender.text(session, &update);
             let answer = post_json(server.address, "/api/v1/swarm/costs", &text).json();
-            assert_eq!(answer["durability"], "kept");
+            assert_eq!(answer["durability"], "durable");
         }
     }
     server.kill();

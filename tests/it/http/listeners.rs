@@ -46,7 +46,7 @@ fn a_client_that_leaves_stops_its_work() {
     let ended = await_status(&server, &session, Duration::from_secs(3), |status| {
         status["state"] == "ended"
     });
-    assert_eq!(ended["end_reason"], "listener_gone");
+    assert_eq!(ended["end_reason"], "subscriber_disconnected");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_session_that_lingers_waits_for_its_listener_and_ends_when_it_stays_away() {
         drop(frames);
         let limit = Duration::from_secs(5);
         if comes_again {
-            await_status(&server, &session, limit, |status| status["listeners"] == 0);
+            await_status(&server, &session, limit, |status| status["subscribers"] == 0);
             let from = seen["sequence"].as_u64().unwrap() + 1;
             let path = format!("/api/v1/sessions/{session}/stream?from_sequence={from}");
             let mut frames = get(server.address, &path).frames();
@@ -72,7 +72,7 @@ fn a_session_that_lingers_waits_for_its_listener_and_ends_when_it_stays_away() {
             assert!(frames.any(|frame| frame["settled_version"] == 1));
         } else {
             let ended = await_status(&server, &session, limit, |status| status["state"] == "ended");
-            assert_eq!(ended["end_reason"], "listener_gone");
+            assert_eq!(ended["end_reason"], "subscriber_disconnected");
         }
     }
 }
@@ -81,7 +81,7 @@ fn a_session_that_lingers_waits_for_its_listener_and_ends_when_it_stays_away() {
 fn a_reader_that_pauses_slows_nobody_and_misses_no_fact() {
     // It pauses for as long as the session needs here.
     let long = Duration::from_secs(100);
-    let server = TestServer::with(|_, node| node.stall_limit = 2 * long);
+    let server = TestServer::with(|_, node| node.stall_timeout = 2 * long);
     let response = post_json(server.address, "/api/v1/solve-stream", &endless(50));
     let session = response.header("weir-session-id").unwrap().to_owned();
     let mut frames = response.frames();
@@ -115,13 +115,13 @@ fn a_reader_that_pauses_slows_nobody_and_misses_no_fact() {
 
 #[test]
 fn a_reader_that_stops_is_cut_off_and_its_session_ends() {
-    let server = TestServer::with(|_, node| node.stall_limit = Duration::from_millis(500));
+    let server = TestServer::with(|_, node| node.stall_timeout = Duration::from_millis(500));
     let response = post_json(server.address, "/api/v1/solve-stream", &endless(50));
     let session = response.header("weir-session-id").unwrap().to_owned();
     let ended = await_status(&server, &session, Duration::from_secs(60), |status| {
         status["state"] == "ended"
     });
-    assert_eq!(ended["end_reason"], "listener_gone");
+    assert_eq!(ended["end_reason"], "subscriber_disconnected");
     // The connection is over, whatever is still on the way: it ends without an orderly last chunk.
     let mut rest = vec![];
     let mut response = response;

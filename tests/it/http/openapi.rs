@@ -46,7 +46,7 @@ fn its_examples_work() {
             let answer = request(server.address, &format!("POST {path}"), &headers, &body);
             let (status, text) = (answer.status, answer.text());
             assert!([200, 201].contains(&status), "{path}, {media_type}: {status} {text}");
-            assert!(!text.contains(r#""refused""#) || text.contains(r#""refused":0"#), "{text}");
+            assert!(!text.contains(r#""rejected""#) || text.contains(r#""rejected":0"#), "{text}");
             tried += 1;
         }
     }

@@ -27,9 +27,9 @@ pub fn is_relayed() -> bool {
 /// An acknowledgement as a server without a store gives it. The owner has a store, so it must name a durability.
 pub fn without_durability(mut answer: Value) -> Value {
     if is_relayed() {
-        assert!(matches!(answer["durability"].as_str(), Some("pending" | "kept")), "{answer}");
+        assert!(matches!(answer["durability"].as_str(), Some("pending" | "durable")), "{answer}");
         let members = answer.as_object_mut().unwrap();
-        members.retain(|name, _| name != "durability" && name != "kept_within_ms");
+        members.retain(|name, _| name != "durability" && name != "durable_within_ms");
     }
     answer
 }
@@ -51,15 +51,15 @@ impl Owner {
 
     /// One with these settings.
     pub fn with(node: &NodeConfig) -> Self {
-        let NodeConfig { stall_limit, session_duration_max, history_bytes_max, .. } = *node;
+        let NodeConfig { stall_timeout, session_duration_max, history_bytes_max, .. } = *node;
         let usual = NodeConfig::for_cores(2);
-        let passed = NodeConfig { stall_limit, session_duration_max, history_bytes_max, ..usual };
+        let passed = NodeConfig { stall_timeout, session_duration_max, history_bytes_max, ..usual };
         assert_eq!(*node, passed, "each setting that a test changes needs its flag here");
         Self::start(&[
             &format!("--workers={}", node.workers),
-            &format!("--stall-limit={}ms", stall_limit.as_millis()),
+            &format!("--stall-timeout={}ms", stall_timeout.as_millis()),
             &format!("--max-session-duration={}ms", session_duration_max.as_millis()),
-            &format!("--history={history_bytes_max}B"),
+            &format!("--history-size={history_bytes_max}B"),
         ])
     }
 

@@ -40,15 +40,15 @@ fn the_picture_of_a_network_says_what_joins_its_nodes_and_follows_changes() {
         (&json!(1), &json!([-1.0, 0.0]))
     );
     assert_eq!(after["diagonal"], json!([3.0, 3.0, 2.0, 3.0, 3.0]));
-    assert_eq!(after["places"], before["places"], "nothing jumps");
+    assert_eq!(after["positions"], before["positions"], "nothing jumps");
 }
 
 #[test]
 fn large_systems_are_shown_in_part_and_ended_ones_as_long_as_they_can_be_read() {
     let server = TestServer::start();
     let plate = picture(&server, &open(&server, &poisson(150, "direct", json!({}))));
-    assert_eq!((&plate["kind"], &plate["sides"]), (&json!("grid"), &json!([150, 150, 1])));
-    assert_eq!(plate["places"].as_array().unwrap().len(), 75 * 75);
+    assert_eq!((&plate["kind"], &plate["grid_shape"]), (&json!("grid"), &json!([150, 150, 1])));
+    assert_eq!(plate["positions"].as_array().unwrap().len(), 75 * 75);
     assert_eq!((&plate["indices"][76], &plate["couplings"]), (&json!(2 * 150 + 2), &Value::Null));
 }
 
@@ -58,7 +58,7 @@ fn what_has_no_shape_is_a_profile() {
     let system = gallery::diagonally_dominant(1_000, 5_000, 1).unwrap();
     let random =
         picture(&server, &open(&server, &request_for(&system, "hybrid", json!({"live": true}))));
-    assert_eq!((&random["kind"], &random["places"]), (&json!("profile"), &json!([])));
+    assert_eq!((&random["kind"], &random["positions"]), (&json!("profile"), &json!([])));
     let nobody = "/api/v1/sessions/00000000-0000-4000-8000-000000000000/picture";
     assert_eq!(get(server.address, nobody).status, 404);
 }
@@ -70,5 +70,5 @@ fn examples_are_the_files_of_the_repository() {
     assert_eq!(file, include_str!("../../../scenarios/systems/ieee118_b.mtx"));
     let missing = get(server.address, "/examples/none.mtx");
     assert_eq!(missing.status, 404);
-    assert!(missing.json()["way_out"].as_str().unwrap().contains("case9241pegase.mtx"));
+    assert!(missing.json()["hint"].as_str().unwrap().contains("case9241pegase.mtx"));
 }

@@ -214,11 +214,11 @@ fn what_cannot_be_solved_before_the_next_change_is_not_waited_for() {
     assert_eq!((&accepted["status"], &accepted["settled"]), (&json!("accepted"), &json!(false)));
     let state = read(&server, &session, "settled=1&wait_ms=300000");
     assert_eq!((&state["settled"], &state["system_version"]), (&json!(false), &json!(1)));
-    assert!(!state["obstacle"].as_str().unwrap().is_empty(), "{state}");
+    assert!(!state["unsolvable_reason"].as_str().unwrap().is_empty(), "{state}");
     let mended = change(&server, &session, "wait_ms=300000", &set(8));
     assert_eq!(mended["settled"], true, "{mended}");
     let state = read(&server, &session, "");
-    assert!(state["obstacle"].is_null(), "{state}");
+    assert!(state["unsolvable_reason"].is_null(), "{state}");
     assert_close(&state["x"], &[1.0, 0.5]);
 }
 
@@ -256,7 +256,7 @@ fn a_solve_can_be_answered_by_one_document_however_it_ends() {
     assert_eq!((&solved["converged"], &solved["end_reason"]), (&json!(true), &json!("converged")));
     assert_close(&solved["x"], &[2.5, 4.0, 3.5]);
     assert!(solved["residual_norm"].as_f64().unwrap() <= 1e-8 * 14f64.sqrt(), "{solved}");
-    assert!(solved["way_out"].is_null(), "{solved}");
+    assert!(solved["hint"].is_null(), "{solved}");
 
     // x = (1, 7) / 11. The rows' gaps are 3 and 2, so a residual r leaves an error of |r| / 2 at most.
     let dominant = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "method": "gauss_seidel",
@@ -282,14 +282,14 @@ fn a_solve_can_be_answered_by_one_document_however_it_ends() {
     let stopped = solve(&server, indefinite);
     let expected = (&json!(false), &json!("indefinite"));
     assert_eq!((&stopped["converged"], &stopped["end_reason"]), expected, "{stopped}");
-    assert!(stopped["way_out"].as_str().unwrap().contains("hybrid"), "{stopped}");
+    assert!(stopped["hint"].as_str().unwrap().contains("hybrid"), "{stopped}");
 
     let limited = solve(&server, &poisson(20, "jacobi", json!({"max_iterations": 3})));
     assert_eq!(
         (&limited["end_reason"], &limited["iterations"]),
         (&json!("max_iterations"), &json!(3))
     );
-    assert!(limited["way_out"].as_str().unwrap().contains("max_iterations"), "{limited}");
+    assert!(limited["hint"].as_str().unwrap().contains("max_iterations"), "{limited}");
     assert_eq!(limited["x"].as_array().unwrap().len(), 400);
 }
 

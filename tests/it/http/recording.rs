@@ -70,7 +70,7 @@ fn what_is_no_recording_is_refused_with_its_line() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("other.ndjson");
     let path = file.to_str().unwrap();
-    let begun = r#"{"at_ns":0,"type":"recording_begun","weir":"0.1.0","wall":"today"}"#;
+    let begun = r#"{"at_ns":0,"type":"recording_started","weir":"0.1.0","wall":"today"}"#;
     for (text, fault) in [
         ("", "nothing was recorded"),
         ("{\"a\":1}\n", ":1: no line of a recording"),

@@ -262,8 +262,8 @@ fn with_a_list_no_report_can_be_forged_altered_or_replayed() {
     let list = write_list(folder.path(), json!([agent("é", 1), agent("b", 2)]));
     let server = Process::start(&["--store", "none", "--agents", &list]);
     let [session, other] = [(); 2].map(|()| Session::open(server.address, None));
-    assert_eq!(join(server.address, "b", 2)["must_sign"], true);
-    assert_eq!(fault(&join(server.address, "c", 3)), "403 agents-fixed /node_id");
+    assert_eq!(join(server.address, "b", 2)["signature_required"], true);
+    assert_eq!(fault(&join(server.address, "c", 3)), "403 agent-list-read-only /node_id");
     assert_eq!(request(server.address, "DELETE /api/v1/swarm/agents/b", &[], b"").status, 403);
     assert_eq!(
         fault(&session.send(&signed(&session, report("c", 1, 9.0), 3))),

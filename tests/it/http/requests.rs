@@ -154,7 +154,7 @@ fn a_page_of_another_site_may_neither_change_nor_read_anything() {
         let headers = [("content-type", "application/json"), ("origin", origin)];
         request(server.address, post, &headers, MENDED.as_bytes())
     };
-    problem(send("https://evil.example"), 403, "foreign-origin");
+    problem(send("https://evil.example"), 403, "origin-not-allowed");
     for origin in ["https://a.example", "http://localhost:5173"] {
         let response = send(origin);
         assert_eq!(
@@ -181,8 +181,8 @@ fn a_name_that_was_pointed_at_this_machine_reaches_nothing() {
     let port = server.address.port();
     for host in ["evil.example".to_owned(), format!("evil.example:{port}"), "192.0.2.1".to_owned()]
     {
-        let document = problem(ask_as(server.address, &[&host]), 421, "unknown-host");
-        assert!(document["way_out"].as_str().unwrap().contains("--allow-host"), "{document}");
+        let document = problem(ask_as(server.address, &[&host]), 421, "host-not-allowed");
+        assert!(document["hint"].as_str().unwrap().contains("--allow-host"), "{document}");
     }
     for host in ["localhost".to_owned(), format!("weir.localhost:{port}"), format!("[::1]:{port}")]
     {
@@ -195,7 +195,7 @@ fn a_name_that_was_pointed_at_this_machine_reaches_nothing() {
     socket.write_all(head.as_bytes()).unwrap();
     let response = Response::of("DELETE /api/v1/sessions/x", socket);
     assert_eq!(response.header("access-control-allow-origin"), None);
-    problem(response, 421, "unknown-host");
+    problem(response, 421, "host-not-allowed");
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn a_name_that_the_operator_allows_is_answered_and_its_pages_may_use_the_server(
     let server = TestServer::with(|http, _| http.allowed_hosts = vec!["weir.example".into()]);
     assert_eq!(ask_as(server.address, &["weir.example"]).status, 200);
     assert_eq!(ask_as(server.address, &["localhost"]).status, 200);
-    problem(ask_as(server.address, &["other.example"]), 421, "unknown-host");
+    problem(ask_as(server.address, &["other.example"]), 421, "host-not-allowed");
     let mut socket = std::net::TcpStream::connect(server.address).unwrap();
     let head = format!(
         "POST /api/v1/solve-stream HTTP/1.1\r\nhost: weir.example\r\norigin: https://weir.example\r\n\
@@ -227,7 +227,7 @@ fn a_server_that_is_not_on_loopback_checks_names_only_when_it_was_told_some() {
         http.allowed_hosts = vec!["weir.example".into()];
     });
     assert_eq!(ask_as(local(&named), &["weir.example"]).status, 200);
-    problem(ask_as(local(&named), &["evil.example"]), 421, "unknown-host");
+    problem(ask_as(local(&named), &["evil.example"]), 421, "host-not-allowed");
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn an_error_inside_a_stream_leads_to_its_explanation() {
         (problem["type"].as_str(), problem["status"].as_u64()),
         (Some("/problems/indefinite"), Some(422))
     );
-    assert!(problem["way_out"].as_str().unwrap().contains("`hybrid`"), "{problem}");
+    assert!(problem["hint"].as_str().unwrap().contains("`hybrid`"), "{problem}");
     let named = body.replace("cg", "hybrid");
     let frames = post_json(server.address, "/api/v1/solve-stream", &named).frames();
     assert_eq!(frames.last().unwrap()["reason"], "converged");

@@ -53,7 +53,7 @@ impl TestServer {
         let address = socket.local_addr().unwrap().as_socket().unwrap();
         let owner = is_relayed().then(|| Owner::with(&node));
         let storage = owner.as_ref().map(|owner| {
-            node.running_sessions_max = 0;
+            node.max_running_sessions = 0;
             let links = http.links.insert(Arc::new(TlsLinks::generate()));
             owner.storage(address, http.tls.is_some(), links.key())
         });

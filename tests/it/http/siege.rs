@@ -201,13 +201,13 @@ fn a_disk_that_was_full_keeps_everything_again_when_it_is_not() {
     let large = crate::http::systems::poisson(120, "hybrid", json!({"live": true}));
     assert_eq!(post_json(server.address, "/api/v1/sessions", &large).status, 201);
     for _ in 0..20 {
-        assert_eq!(durability(&change(server.address, &session, &add).1), "kept");
+        assert_eq!(durability(&change(server.address, &session, &add).1), "durable");
         changes += 1.0;
     }
     limit_files(&server, "0");
     for _ in 0..20 {
         let (status, answer) = change(server.address, &session, &add);
-        assert_eq!((status, durability(&answer).as_str()), (200, "not_kept"), "{answer}");
+        assert_eq!((status, durability(&answer).as_str()), (200, "not_durable"), "{answer}");
         changes += 1.0;
     }
     limit_files(&server, "unlimited");
@@ -216,7 +216,7 @@ fn a_disk_that_was_full_keeps_everything_again_when_it_is_not() {
     loop {
         let (_, answer) = change(server.address, &session, &add);
         changes += 1.0;
-        if durability(&answer) == "kept" {
+        if durability(&answer) == "durable" {
             break;
         }
         assert!(
@@ -242,26 +242,26 @@ fn what_was_removed_from_the_store_is_written_again_or_told() {
     let session = open(server.address, &system);
     let add = json!({"delta_costs": {"indices": [0], "values": [1]}});
     let durability = || change(server.address, &session, &add).1["durability"].clone();
-    assert_eq!(durability(), "kept");
+    assert_eq!(durability(), "durable");
     let file = store.join(session.rsplit('/').next().unwrap());
     let older = std::fs::read(&file).unwrap();
-    assert_eq!(durability(), "kept");
+    assert_eq!(durability(), "durable");
     let (clock, limit) = (Clock::system(), Duration::from_secs(60));
     let await_kept = || {
         let begun = clock.now();
-        while durability() != "kept" {
+        while durability() != "durable" {
             assert!(clock.now().since(begun) < limit, "it is never kept again");
         }
     };
     std::fs::write(&file, older).unwrap();
-    assert_eq!(durability(), "not_kept", "after the file of before");
+    assert_eq!(durability(), "not_durable", "after the file of before");
     await_kept();
     std::fs::remove_file(&file).unwrap();
-    assert_eq!(durability(), "not_kept");
+    assert_eq!(durability(), "not_durable");
     await_kept();
     assert!(file.exists());
     std::fs::remove_dir_all(&store).unwrap();
-    assert_eq!(durability(), "not_kept");
+    assert_eq!(durability(), "not_durable");
     assert_eq!(get(server.address, "/api/v1/health").json()["status"], "degraded");
     std::fs::create_dir(&store).unwrap();
     await_kept();
@@ -293,7 +293,7 @@ fn idle_connections_leave_the_store_its_files() {
         let mut answer = vec![0; 4_096];
         let read = sender.read(&mut answer).unwrap();
         let answer = String::from_utf8_lossy(&answer[..read]);
-        assert!(answer.contains(r#""durability":"kept""#), "{answer} beside {}", idle.len());
+        assert!(answer.contains(r#""durability":"durable""#), "{answer} beside {}", idle.len());
     }
 }
 
@@ -302,7 +302,7 @@ fn a_listener_that_comes_back_after_a_restart_is_told_what_it_has_missed() {
     let folder = tempfile::tempdir().unwrap();
     let store = folder.path().join("store");
     // The history is too short for all frames since the restart.
-    let arguments = ["--store", store.to_str().unwrap(), "--history", "1KiB"];
+    let arguments = ["--store", store.to_str().unwrap(), "--history-size", "1KiB"];
     let mut server = Process::start(&arguments);
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
     let session = open(server.address, &system);
@@ -419,7 +419,7 @@ fn nobody_waits_for_the_solutions_of_others() {
     /// Less than two solutions of 40,000 unknowns.
     const BYTES: usize = 1_200_000;
     let server = Process::start(&["--store", "none"]);
-    let options = json!({"live": true, "x_partial_max": "all"});
+    let options = json!({"live": true, "max_x_partial_entries": "all"});
     let system = crate::http::systems::poisson(200, "hybrid", options);
     let opened = post_json(server.address, "/api/v1/sessions?wait_ms=20000", &system);
     let request = format!(

@@ -41,7 +41,7 @@ fn a_change_is_not_called_pending_while_the_redis_stands_still() {
         });
         // Within the interval nobody can know. Then it is waited for.
         let standing = std::iter::repeat_with(send).find(|standing| standing != "pending");
-        assert_eq!(standing.unwrap(), "kept");
+        assert_eq!(standing.unwrap(), "durable");
     });
 }
 
@@ -68,7 +68,10 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     redis.go_on();
     // It has counted, and is kept by now.
     let answer = node.served(|| node.add(&session, named(1))).json();
-    assert_eq!((&answer["status"], &answer["durability"]), (&"duplicate".into(), &"kept".into()));
+    assert_eq!(
+        (&answer["status"], &answer["durability"]),
+        (&"duplicate".into(), &"durable".into())
+    );
     assert_eq!([&node, &other].map(|it| it.get("/readyz").status), [200; 2]);
 }
 

@@ -27,7 +27,7 @@ pub fn request_for(system: &LinearSystem, method: &str, options: Value) -> Strin
 pub fn endless(side: usize) -> String {
     let options = json!({
         "tolerance": 1e-12, "max_iterations": 100_000_000u64, "update_every": 1,
-        "x_partial_max": "all", "damping": 0.01,
+        "max_x_partial_entries": "all", "damping": 0.01,
     });
     poisson(side, "jacobi", options)
 }

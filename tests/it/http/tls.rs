@@ -323,7 +323,7 @@ fn who_speaks_plain_http_is_told_to_use_https() {
         let (problem, status) = answer.split_once('\n').unwrap();
         let problem: Value = serde_json::from_str(problem).unwrap();
         assert_eq!((&problem["type"], status), (&json!("/problems/https-required"), "400"));
-        assert!(problem["way_out"].as_str().unwrap().contains("https://"), "{problem}");
+        assert!(problem["hint"].as_str().unwrap().contains("https://"), "{problem}");
     }
 }
 
@@ -333,10 +333,10 @@ fn handshakes_that_do_not_go_on_hold_nobody_up_and_are_given_up() {
     let server = start(&certificate, |http, _| {
         (http.threads, http.keep_alive) = (1, Duration::from_secs(3));
     });
-    let listens_at = server.url("").replace("https://", "");
+    let subscriber_node = server.url("").replace("https://", "");
     let silent: Vec<TcpStream> = (0..100)
         .map(|_| {
-            let mut socket = TcpStream::connect(&listens_at).unwrap();
+            let mut socket = TcpStream::connect(&subscriber_node).unwrap();
             socket.write_all(&[22, 3, 1]).unwrap();
             socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
             socket
@@ -351,12 +351,12 @@ fn handshakes_that_do_not_go_on_hold_nobody_up_and_are_given_up() {
 #[test]
 fn a_reader_that_stops_is_cut_off_and_its_session_ends() {
     let certificate = Certificate::make();
-    let server = start(&certificate, |_, node| node.stall_limit = Duration::from_millis(500));
+    let server = start(&certificate, |_, node| node.stall_timeout = Duration::from_millis(500));
     let mut response = post_json(server.address, "/api/v1/solve-stream", &endless(50));
     let session = response.header("weir-session-id").unwrap().to_owned();
     let is_over = |status: &Value| status["state"] == "ended";
     let ended = await_status(&server, &session, Duration::from_secs(60), is_over);
-    assert_eq!(ended["end_reason"], "listener_gone");
+    assert_eq!(ended["end_reason"], "subscriber_disconnected");
     assert!(response.read_to_end(&mut vec![]).is_err(), "the stream was cut in the middle");
 }
 

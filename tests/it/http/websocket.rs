@@ -228,7 +228,7 @@ fn what_is_wrong_is_said_to_who_asked_and_the_socket_goes_on() {
         "rhs_updates": [{"index": 0, "old_value": 99, "new_value": 1}],
     });
     let refused = socket.ask(&stale);
-    assert_eq!((&refused["status"], &refused["request_id"]), (&json!("refused"), &json!(1)));
+    assert_eq!((&refused["status"], &refused["request_id"]), (&json!("rejected"), &json!(1)));
     assert_eq!(refused["problem"]["status"], 409);
     assert_eq!(socket.ask(&about("subscribe", &session))["type"], "subscribed");
     assert_eq!(socket.ask(&about("subscribe", &session))["problem"]["status"], 422);
@@ -279,7 +279,7 @@ fn a_session_ends_with_the_socket_that_asked_for_it() {
     let ended = await_status(&server, &session, Duration::from_secs(10), |status| {
         status["state"] == "ended"
     });
-    assert_eq!(ended["end_reason"], "listener_gone");
+    assert_eq!(ended["end_reason"], "subscriber_disconnected");
 }
 
 #[test]

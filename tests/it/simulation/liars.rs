@@ -16,10 +16,10 @@ use super::{LIARS, run};
 /// The shipped world with so many nodes, these lies of nodes from start to end, and these other faults.
 fn planned(nodes: u16, lies: &[(u16, &str)], faults: &str) -> String {
     let lie = |(node, kind): &(u16, &str)| {
-        format!("{{ node: {node}, kind: {kind}, at: 0 s, lasts: 60 s }}, ")
+        format!("{{ node: {node}, kind: {kind}, at: 0 s, duration: 60 s }}, ")
     };
-    let world = LIARS.split("drawn_faults").next().unwrap();
-    let world = world.replace("nodes: 4\nnodes_at_most: 7", &format!("nodes: {nodes}"));
+    let world = LIARS.split("random_faults").next().unwrap();
+    let world = world.replace("nodes: 4\nmax_nodes: 7", &format!("nodes: {nodes}"));
     format!("{world}faults: [{}{faults}]", lies.iter().map(lie).collect::<String>())
 }
 
@@ -65,11 +65,11 @@ fn whatever_a_minority_says_what_must_hold_does() {
 fn a_liar_that_never_stops_is_outvoted_and_named_if_it_has_signed_its_lie() {
     for (lie, expected) in [
         ("false_verdict", &["node-0"][..]),
-        ("stray_vote", &["node-0"]),
-        ("second_system", &["node-0"]),
-        ("false_signature", &[]),
-        ("stolen_vote", &[]),
-        ("silence", &[]),
+        ("mismatched_vote", &["node-0"]),
+        ("double_proposal", &["node-0"]),
+        ("invalid_signature", &[]),
+        ("replayed_vote", &[]),
+        ("withheld_votes", &[]),
     ] {
         let outcome = run(&planned(4, &[(0, lie)], ""), 1);
         assert_eq!(outcome.findings.violations, [], "{lie}");
@@ -81,7 +81,7 @@ fn a_liar_that_never_stops_is_outvoted_and_named_if_it_has_signed_its_lie() {
 
 #[test]
 fn a_false_solution_finds_no_quorum_though_an_accomplice_confirms_it() {
-    let owner = "{ kind: false_solution, at: 0 s, lasts: 500 ms }";
+    let owner = "{ kind: false_solution, at: 0 s, duration: 500 ms }";
     let outcome = run(&planned(7, &[(1, "false_verdict")], owner), 1);
     assert_eq!(outcome.findings.violations, []);
     assert!(outcome.trace.contains("false_verdict in place of Refuted"), "{}", outcome.trace);
@@ -90,12 +90,11 @@ fn a_false_solution_finds_no_quorum_though_an_accomplice_confirms_it() {
 
 #[test]
 fn after_a_crash_the_ledger_alone_refuses_a_second_system_and_an_earlier_life() {
-    let second =
-        "{ node: 2, kind: crash, at: 150 ms }, { kind: second_system, at: 200 ms, lasts: 200 ms }";
+    let second = "{ node: 2, kind: crash, at: 150 ms }, { kind: double_proposal, at: 200 ms, duration: 200 ms }";
     let earlier = "{ node: 2, kind: crash, at: 100 ms }, { node: 3, kind: crash, at: 500 ms }";
     for (text, detail) in [
         (planned(4, &[], second), "two systems"),
-        (planned(4, &[(0, "earlier_life")], earlier), "an earlier life"),
+        (planned(4, &[(0, "stale_epoch")], earlier), "an earlier life"),
     ] {
         let scenario = Scenario::from_yaml(&text).unwrap();
         assert_eq!(world::run(&scenario, 1).unwrap().findings.violations, []);
@@ -109,10 +108,13 @@ fn after_a_crash_the_ledger_alone_refuses_a_second_system_and_an_earlier_life() 
 #[test]
 fn two_liars_of_four_are_too_many_and_the_judge_says_so() {
     check_found(
-        &run(&planned(4, &[(0, "split_systems"), (1, "earlier_life")], ""), 1),
+        &run(&planned(4, &[(0, "equivocation"), (1, "stale_epoch")], ""), 1),
         "two systems are certified",
     );
-    check_found(&run(&planned(4, &[(0, "silence"), (1, "silence")], ""), 1), "has no certificate");
+    check_found(
+        &run(&planned(4, &[(0, "withheld_votes"), (1, "withheld_votes")], ""), 1),
+        "has no certificate",
+    );
 }
 
 /// Witnesses have refused a version, and both sessions get their two certificates at rest all the same.
@@ -126,7 +128,7 @@ fn check_certified_in_a_new_life(outcome: &WorldOutcome) {
 
 #[test]
 fn a_session_whose_owner_has_split_the_witnesses_is_certified_in_a_new_life() {
-    let lie = "{ kind: split_systems, at: 0 s, lasts: 2 s }";
+    let lie = "{ kind: equivocation, at: 0 s, duration: 2 s }";
     check_certified_in_a_new_life(&run(
         &planned(4, &[], lie).replacen("updates: 12", "updates: 7", 1),
         1,
@@ -150,7 +152,7 @@ fn an_update_is_answered_if_the_store_fails_it_after_its_session_has_ended() {
         .map(|at| format!("{{ at: {at} ms, kind: store_loses_all }}, "))
         .concat();
     let faults = losses
-        + "{ at: 255 ms, kind: store_down, lasts: 248 ms }, { at: 742 ms, kind: worker_panic }";
+        + "{ at: 255 ms, kind: store_down, duration: 248 ms }, { at: 742 ms, kind: worker_panic }";
     assert_eq!(run(&planned(4, &[], &faults), 1).findings.violations, []);
 }
 
@@ -160,8 +162,8 @@ fn a_world_whose_certificates_cannot_be_judged_is_refused() {
         ("validators: true", "", "lies take `validators: true`"),
         ("nodes: 4", "nodes: 3", "at least 4 nodes"),
         ("  store:", "  # store:", "`validators` takes"),
-        ("burst: 2", "unnamed_every: 2", "session `dominant`: with `validators`"),
-        ("at_most: 12", "at_most: 0", "drawn_lies.at_most"),
+        ("burst: 2", "unkeyed_every: 2", "session `dominant`: with `validators`"),
+        ("max_count: 12", "max_count: 0", "random_byzantine_faults.max_count"),
     ] {
         let refusal = Scenario::from_yaml(&LIARS.replace(from, to)).unwrap_err().to_string();
         assert!(refusal.contains(expected), "{refusal}");

@@ -52,7 +52,7 @@ fn sessions_that_outgrow_their_nodes_go_on_under_faults_without_going_back_and_f
     for seed in (1..=30).chain([196, 389]) {
         let outcome = run(include_str!("../../../scenarios/crowded_nodes.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
-        let left = outcome.trace.matches("session_parked").count();
+        let left = outcome.trace.matches("session_evicted").count();
         assert!(left < 10, "seed {seed}: {left}");
         parked += left;
     }
@@ -91,12 +91,12 @@ fn death(kind: &str, at_ms: u64) -> String {
   - name: grid
     system: { kind: resistor_grid, side: 6 }
     costs: { starts_at: 1 ms, every: 50 ms, updates: 12, costs: 2 }
-    client: { returns_after: 1 ms }
+    client: { reconnects_after: 1 ms }
 ";
     format!(
         "name: a node dies\ntime_limit: 100 s\nnodes: 3\n\
          node: {{ store: {{ durability: sync, latency: 500us, lease: 300 ms }} }}\n{sessions}\
-         faults: [{{ at: {at_ms} ms, kind: {kind}, lasts: 5 s }}]\n"
+         faults: [{{ at: {at_ms} ms, kind: {kind}, duration: 5 s }}]\n"
     )
 }
 
@@ -147,7 +147,7 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 10 }
     costs: { starts_at: 100 ms, every: 1 ms, updates: 300, costs: 2, entries: 1 }
-    client: { returns_after: 50 ms, listens_at: 1, sends_to: 2 }
+    client: { reconnects_after: 50 ms, subscriber_node: 1, sender_node: 2 }
 ";
 
 /// Plan 7.1.

@@ -90,10 +90,10 @@ fn live_update() -> FrameBody {
         live: Some(LiveUpdate {
             converged: false,
             settled: Some(SettledVersion { version: SystemVersion(41), residual_norm: 2.5e-9 }),
-            engine: Some(EngineUpdate {
+            strategy: Some(EngineUpdate {
                 name: EngineName::Relaxation,
                 predicted_ms: 0.1,
-                took_ms: 0.12,
+                elapsed_ms: 0.12,
                 touched_entries: 7_683,
             }),
             error_bound: StatedBound {
@@ -168,7 +168,7 @@ fn bodies() -> Vec<FrameBody> {
                 method: MethodName::Jacobi,
                 preconditioner: PreconditionerName::None,
                 damping: Some(0.8),
-                believed_residual_norm: Some(2e-3),
+                tracked_residual_norm: Some(2e-3),
                 residual_norm: Some(1e-3),
                 repaired_rows: 0,
             },
@@ -212,7 +212,7 @@ fn bodies() -> Vec<FrameBody> {
             problem: StreamError {
                 kind: ProblemKind::Internal,
                 detail: "a worker failed".into(),
-                way_out: Some("send it again".into()),
+                hint: Some("send it again".into()),
             },
         },
         FrameBody::End(End {
@@ -225,8 +225,8 @@ fn bodies() -> Vec<FrameBody> {
             flops: 123,
         }),
         FrameBody::Gap(Gap { from_sequence: FrameSequence(3), continues_after: FrameSequence(9) }),
-        FrameBody::Restored(Restored { kept_version: SystemVersion(41), restorations: 1 }),
-        FrameBody::Durability(DurabilityChanged { is_kept: true, detail: None }),
+        FrameBody::Restored(Restored { durable_version: SystemVersion(41), epoch: 1 }),
+        FrameBody::Durability(DurabilityChanged { durable: true, detail: None }),
     ]
 }
 
@@ -243,10 +243,10 @@ fn unusual_bodies() -> Vec<FrameBody> {
     };
     let accuracy = Accuracy {
         error_bound: StatedBound { kind: BoundKind::Estimated, absolute: 0.5, relative: None },
-        certainty: Some("no digit of x is certain".into()),
+        accuracy_warning: Some("no digit of x is certain".into()),
         rounding_limited: true,
         undetermined: vec![undetermined],
-        undetermined_more: 3,
+        undetermined_omitted: 3,
     };
     let solution = |accuracy: Accuracy| Solution {
         iteration: 2,
@@ -267,7 +267,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             live: Some(LiveUpdate {
                 converged: false,
                 settled: None,
-                engine: None,
+                strategy: None,
                 error_bound: StatedBound::NONE,
             }),
             swarm_consensus: Some(SwarmConsensus {
@@ -280,12 +280,12 @@ fn unusual_bodies() -> Vec<FrameBody> {
         FrameBody::Correction(Box::new(CorrectionMade {
             iteration: 44,
             cause: CorrectionCause { kind: Cause::Divergence, severity: None },
-            action: Correction::OtherMethod,
+            action: Correction::SwitchMethod,
             effect: CorrectionEffect {
                 method: MethodName::Gmres,
                 preconditioner: PreconditionerName::Ilu,
                 damping: None,
-                believed_residual_norm: None,
+                tracked_residual_norm: None,
                 residual_norm: Some(f64::INFINITY),
                 repaired_rows: 0,
             },
@@ -308,7 +308,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
         FrameBody::Solution(solution(accuracy)),
         FrameBody::Snapshot(solution(Accuracy::of_bound(StatedBound::NONE))),
         FrameBody::Durability(DurabilityChanged {
-            is_kept: false,
+            durable: false,
             detail: Some("the disk is full".into()),
         }),
         FrameBody::Heartbeat(Heartbeat { iteration: 55, uptime_ms: 15, outdated_ms: Some(250) }),
@@ -316,7 +316,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             problem: StreamError {
                 kind: ProblemKind::Singular,
                 detail: "row 1 is empty".into(),
-                way_out: None,
+                hint: None,
             },
         },
         FrameBody::End(End {

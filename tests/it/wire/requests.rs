@@ -91,7 +91,7 @@ fn the_plans_request_is_accepted_and_says_what_it_ignores() {
     assert!(session.stream.live, "`swarm_enabled` makes a session live");
     let options = session.solver.options();
     assert_eq!(options.preconditioner, Some(PreconditionerName::Jacobi));
-    assert_eq!((options.method, options.iterations_max), (MethodName::Hybrid, 10_000));
+    assert_eq!((options.method, options.max_iterations), (MethodName::Hybrid, 10_000));
     let x = solved(*session.solver);
     for (found, expected) in x.iter().zip([2.5, 4.0, 3.5]) {
         assert!((found - expected).abs() < 1e-7, "{x:?}");
@@ -186,7 +186,7 @@ fn options_out_of_range_are_all_named() {
     check(
         r#"{"matrix": [[1]], "vector": [1], "method": "conjugate", "type": "cost_update", "options": {
             "tolerance": 0, "max_iterations": 0, "damping": 2, "restart": 1001, "sweep": 1,
-            "preconditioner": "agm", "memory_bytes_max": 0, "time_budget_ms": 0, "x_partial_max": -1,
+            "preconditioner": "agm", "max_memory_bytes": 0, "time_budget_ms": 0, "max_x_partial_entries": -1,
             "update_every": "often", "include_solution": "no", "flush_interval_ms": 1001}}"#,
         ProblemKind::InvalidRequest,
         &[
@@ -196,9 +196,9 @@ fn options_out_of_range_are_all_named() {
             "/options/restart",
             "/options/sweep",
             "/options/preconditioner",
-            "/options/memory_bytes_max",
+            "/options/max_memory_bytes",
             "/options/time_budget_ms",
-            "/options/x_partial_max",
+            "/options/max_x_partial_entries",
             "/options/update_every",
             "/options/include_solution",
             "/options/flush_interval_ms",
@@ -247,7 +247,7 @@ fn arrays_that_are_no_system_are_located() {
 fn a_method_that_must_fail_is_refused_with_a_way_out() {
     let problem = problem(r#"{"matrix": [[2, 1], [0, 2]], "vector": [1, 1], "method": "cg"}"#);
     assert_eq!(problem.kind, ProblemKind::UnsuitableMethod);
-    assert!(problem.way_out.is_some_and(|way_out| way_out.contains("hybrid")));
+    assert!(problem.hint.is_some_and(|hint| hint.contains("hybrid")));
 }
 
 #[test]

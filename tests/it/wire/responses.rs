@@ -41,9 +41,9 @@ fn problems() {
         detail: "expected 2, found 1".into(),
         expected: Some("2".into()),
         found: Some("1".into()),
-        held: Some(2.0),
+        current: Some(2.0),
     };
-    let bare_entry = ProblemEntry { expected: None, found: None, held: None, ..entry.clone() };
+    let bare_entry = ProblemEntry { expected: None, found: None, current: None, ..entry.clone() };
     let stale = Problem::new(ProblemKind::StaleCosts, "4 errors").with_way_out("read again");
     let more = More { violated_policies: vec!["key", "address"], ..More::default() };
     let more = Some(Box::new(more));
@@ -66,14 +66,14 @@ fn cost_answers() -> Vec<(Receipt, CostAnswer)> {
     };
     let key = Some(UpdateKey::Id("a \"b\"".into()));
     let of_feed = Receipt { feed: FeedName::new("prices"), key, ..Receipt::default() };
-    let pending = Persistence::KeptWithin(Duration::from_millis(20));
+    let pending = Persistence::DurableWithin(Duration::from_millis(20));
     let refusal = Problem::new(ProblemKind::NotLive, "the session is not live");
     vec![
         (Receipt::default(), CostAnswer::Accepted(SystemVersion(5), None)),
-        (of_session, CostAnswer::Duplicate(SystemVersion(4), Some(Persistence::Kept))),
+        (of_session, CostAnswer::Duplicate(SystemVersion(4), Some(Persistence::Durable))),
         (of_feed.clone(), CostAnswer::Published(FeedPosition(9), Some(pending))),
-        (of_feed, CostAnswer::PublishedBefore(FeedPosition(8), Some(Persistence::NotKept))),
-        (Receipt::default(), CostAnswer::Refused(Box::new(refusal))),
+        (of_feed, CostAnswer::PublishedBefore(FeedPosition(8), Some(Persistence::NotDurable))),
+        (Receipt::default(), CostAnswer::Rejected(Box::new(refusal))),
     ]
 }
 
@@ -84,7 +84,7 @@ fn acknowledgements() {
         write_answer(&mut text, Some(line), receipt, answer);
         text.push(b'\n');
     }
-    let tally = Tally { accepted: 2, duplicates: 2, refused: 1 };
+    let tally = Tally { accepted: 2, duplicates: 2, rejected: 1 };
     write_end(&mut text, tally, None);
     write_end(&mut text, tally, Some(&Problem::new(ProblemKind::Draining, "shutting down")));
     write_answers(&mut text, &answers[..2]);
@@ -107,7 +107,7 @@ fn hand_written_acknowledgements_equal_the_derived_form() {
         answers.iter().map(|(receipt, answer)| CostAcknowledgement::new(None, receipt, answer));
     let derived = CostAcknowledgements {
         r#type: "cost_acknowledgements",
-        tally: Tally { accepted: 2, duplicates: 2, refused: 1 },
+        tally: Tally { accepted: 2, duplicates: 2, rejected: 1 },
         results: results.collect(),
     };
     assert_eq!(lines([array]), lines([to_vec(&derived)]));
@@ -115,10 +115,11 @@ fn hand_written_acknowledgements_equal_the_derived_form() {
 
 #[test]
 fn verification_results() {
-    let witness = WitnessAnswer { validator: "a".into(), said: Said::Silent, fetched: false };
-    let witnesses = vec![witness];
+    let witness =
+        WitnessAnswer { validator: "a".into(), outcome: Said::TimedOut, replica_fetched: false };
+    let validators = vec![witness];
     let votes =
-        Certification { certified: false, signed: 0, quorum: 1, witnesses, certificate: None };
+        Certification { certified: false, signed: 0, quorum: 1, validators, certificate: None };
     let document = |certification| {
         to_vec(&VerifyAnswer {
             r#type: VerifyAnswer::TYPE,

@@ -19,12 +19,12 @@ process. Environment variables say otherwise:
 from weir._api import live, solve
 from weir._attached import Attached
 from weir._errors import (
-    ChangedByOthers,
+    UpdateConflict,
     Closed,
     InvalidOption,
     InvalidSystem,
-    KeyRefused,
-    NotAllowed,
+    AuthenticationError,
+    PermissionDenied,
     QuotaExceeded,
     ServerError,
     SolveError,
@@ -39,14 +39,14 @@ from weir._states import State
 
 __all__ = [
     "Attached",
-    "ChangedByOthers",
+    "UpdateConflict",
     "Closed",
     "Entries",
     "InvalidOption",
     "InvalidSystem",
-    "KeyRefused",
+    "AuthenticationError",
     "Live",
-    "NotAllowed",
+    "PermissionDenied",
     "QuotaExceeded",
     "Server",
     "ServerError",

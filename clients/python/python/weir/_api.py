@@ -21,7 +21,7 @@ def solve(
     time_budget: float | None = None,
     restart: int | None = None,
     damping: float | None = None,
-    memory_max: int | None = None,
+    max_memory: int | None = None,
     **others: NoReturn,
 ) -> Solution:
     """Solve ``A x = b`` and tell how good the solution is.
@@ -45,7 +45,7 @@ def solve(
         Seconds; looked at between steps.
     restart, damping : optional
         Of ``"gmres"``, and of ``"jacobi"`` and ``"gauss_seidel"``.
-    memory_max : int, optional
+    max_memory : int, optional
         Bytes that the method may need; 4 GiB if it is not given.
 
     Raises
@@ -68,7 +68,7 @@ def solve(
     """
     refuse_others(solve, others)
     matrix = compressed_of(A)
-    options = options_of(method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, memory_max)
+    options = options_of(method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, max_memory)
     return solve_once(_server.current(), matrix, vector_of(b, matrix.shape[0]), options)
 
 
@@ -83,7 +83,7 @@ def live(
     max_iterations: int | None = None,
     restart: int | None = None,
     damping: float | None = None,
-    memory_max: int | None = None,
+    max_memory: int | None = None,
     **others: NoReturn,
 ) -> Live:
     """Open a system that stays solved while its numbers change.
@@ -118,6 +118,6 @@ def live(
     array([ 0.136, -0.045])
     """
     refuse_others(live, others)
-    options = options_of(method, preconditioner, tolerance, max_iterations, None, restart, damping, memory_max)
+    options = options_of(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
     options["update_tolerance"] = number_of("update_tolerance", update_tolerance)
     return open_live(_server.current(), A, b, options)

@@ -6,7 +6,7 @@ from typing import Any, NoReturn
 
 from weir._client import Client
 from weir._copies import Place
-from weir._errors import Ended, InvalidOption, NotAllowed, ServerError, WeirError
+from weir._errors import Ended, InvalidOption, PermissionDenied, ServerError, WeirError
 from weir._live import Live
 from weir._session import Session
 from weir._systems import Array, Vector
@@ -24,8 +24,8 @@ class Unknown:
         self.size = size
 
     def form(self) -> NoReturn:
-        way_out = "who opened it can open it again"
-        raise Ended("the session is gone, or has lost changes that were made here", "unknown_session", way_out)
+        hint = "who opened it can open it again"
+        raise Ended("the session is gone, or has lost changes that were made here", "unknown_session", hint)
 
     def add(self, place: Place, values: Vector) -> list[Update]:
         if len(place) == 2:
@@ -44,8 +44,8 @@ class Unknown:
         pass
 
 
-def _not_known(way_out: str) -> WeirError:
-    return WeirError("the numbers of a system that somebody else has opened are not known here", "not_known", way_out)
+def _not_known(hint: str) -> WeirError:
+    return WeirError("the numbers of a system that somebody else has opened are not known here", "not_known", hint)
 
 
 class Attached(Live):
@@ -72,7 +72,7 @@ class Attached(Live):
     def _place(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
         parts = index if isinstance(index, tuple) else (index,)
         if len(self) == UNCOUNTED and any(isinstance(part, slice) for part in parts):
-            raise NotAllowed("this key does not allow to read how many entries that are", way_out="name each entry")
+            raise PermissionDenied("this key does not allow to read how many entries that are", hint="name each entry")
         return super()._place(index, value)
 
 
@@ -85,11 +85,11 @@ def attach(server: Client, session: str) -> Attached:
             try:
                 # No change at all, which tells whether it takes any.
                 server.request("POST", f"sessions/{session}/costs", [b""], "application/x-ndjson").read()
-            except NotAllowed:
+            except PermissionDenied:
                 can_change = False
             status: dict[str, Any] = server.ask("GET", f"sessions/{session}")
             return status
-        except NotAllowed:
+        except PermissionDenied:
             if not can_change:
                 raise
             return {"session_id": session, "unknowns": UNCOUNTED}

@@ -31,8 +31,8 @@ def find_binary() -> str:
     found = shutil.which("weir")
     if found:
         return found
-    way_out = "install the package again, name the program in WEIR_BINARY, or a server that runs in WEIR_URL"
-    raise ServerError("the program weir, which solves, is not installed", way_out=way_out)
+    hint = "install the package again, name the program in WEIR_BINARY, or a server that runs in WEIR_URL"
+    raise ServerError("the program weir, which solves, is not installed", hint=hint)
 
 
 def _installed() -> Iterator[Path]:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from weir._errors import (
     Busy,
-    KeyRefused,
+    AuthenticationError,
     QuotaExceeded,
     ServerError,
     SessionGone,
@@ -163,7 +163,7 @@ class Client:
             hint = "pass the final URL to weir.connect"
             raise ServerError(f"{self.url} returned a redirect ({response.status}), which is not followed", "redirect", hint)
         error = error_of(response.status, body)
-        if isinstance(error, KeyRefused) and self._has_other_key(response.address):
+        if isinstance(error, AuthenticationError) and self._has_other_key(response.address):
             raise AskAgain(str(error))
         raise error
 

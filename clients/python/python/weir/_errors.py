@@ -19,18 +19,18 @@ class WeirError(Exception):
     reason : str
         What kind of problem it is, in one word for programs, such as ``"singular"``. ``/problems/singular`` on a server
         explains it.
-    way_out : str or None
+    hint : str or None
         What would work instead, where there is something.
     """
 
-    def __init__(self, message: str, reason: str = "", way_out: str | None = None) -> None:
-        super().__init__(message, reason, way_out)
+    def __init__(self, message: str, reason: str = "", hint: str | None = None) -> None:
+        super().__init__(message, reason, hint)
         self.reason = reason
-        self.way_out = way_out
+        self.hint = hint
 
     def __str__(self) -> str:
         message = str(self.args[0])
-        return f"{message}\nWay out: {self.way_out}" if self.way_out else message
+        return f"{message}\nWay out: {self.hint}" if self.hint else message
 
 
 class InvalidSystem(WeirError, ValueError):
@@ -61,7 +61,7 @@ class Closed(WeirError, ValueError):
     """The live system was closed."""
 
 
-class ChangedByOthers(WeirError):
+class UpdateConflict(WeirError):
     """Somebody else has changed the live system, so its numbers are not known here."""
 
 
@@ -83,20 +83,20 @@ class QuotaExceeded(ServerError):
     retry_after: float = 1.0
 
 
-class KeyRefused(ServerError):
+class AuthenticationError(ServerError):
     """The server wants a key or token, and was shown none or one that is not valid."""
 
 
-class NotAllowed(ServerError):
+class PermissionDenied(ServerError):
     """The key or token does not allow this.
 
     Attributes
     ----------
     needs : str or None
-        What it would have to allow: ``"read"``, ``"change"``, ``"solve"``, ``"metrics"`` or ``"operate"``.
+        What it would have to allow: ``"read"``, ``"change"``, ``"solve"``, ``"metrics"`` or ``"admin"``.
     """
 
-    needs: str | None = None
+    required_permission: str | None = None
 
 
 class SessionGone(ServerError):
@@ -128,13 +128,13 @@ OF_SOLVE = {
     "stagnated",
     "singular",
     "precision_limit",
-    "unsuited_preconditioner",
+    "unsuitable_preconditioner",
     "memory_budget",
 }
 """Why a solve can end without a solution."""
 
 
-OF_STATUS = {401: KeyRefused, 403: NotAllowed, 429: QuotaExceeded, 502: Busy, 503: Busy, 504: Busy}
+OF_STATUS = {401: AuthenticationError, 403: PermissionDenied, 429: QuotaExceeded, 502: Busy, 503: Busy, 504: Busy}
 """What a status means where somebody before the server has answered."""
 
 
@@ -159,20 +159,20 @@ def error_of_problem(problem: dict[str, Any], detail: str) -> WeirError:
         ({"unknown_session", "session_ended"}, SessionGone),
         ({"update_lost"}, UpdateLost),
         ({"version_not_reached"}, Busy),
-        ({"stale_costs"}, ChangedByOthers),
-        ({"no_credentials", "invalid_credentials"}, KeyRefused),
-        ({"insufficient_rights"}, NotAllowed),
+        ({"stale_costs"}, UpdateConflict),
+        ({"authentication_required", "invalid_credentials"}, AuthenticationError),
+        ({"insufficient_permissions"}, PermissionDenied),
         ({"quota_exceeded"}, QuotaExceeded),
     ]
     kind = next((kind for reasons, kind in kinds if reason in reasons), ServerError)
-    never_fits = reason == "server_memory" and "retry_after_s" not in problem
+    never_fits = reason == "insufficient_memory" and "retry_after_s" not in problem
     if kind is ServerError and problem.get("status") in (429, 503) and not never_fits:
         kind = Busy
-    if kind is KeyRefused and "title" in problem:
+    if kind is AuthenticationError and "title" in problem:
         detail = f"{problem['title']}: {detail}"
-    error = kind(detail, reason, problem.get("way_out"))
-    if isinstance(error, NotAllowed):
-        error.needs = problem.get("needs")
+    error = kind(detail, reason, problem.get("hint"))
+    if isinstance(error, PermissionDenied):
+        error.required_permission = problem.get("required_permission")
     if isinstance(error, Busy | QuotaExceeded):
         error.retry_after = float(problem.get("retry_after_s", error.retry_after))
     return error

@@ -164,7 +164,7 @@ class Live:
         ------
         IndexError, InvalidSystem
             There is no such entry, or the value is no finite number. Nothing was sent.
-        ChangedByOthers
+        UpdateConflict
             Somebody else has changed one of these entries of A. Nothing was added.
         """
         place, values = self._place(index, value)
@@ -201,7 +201,7 @@ class Live:
         ------
         InvalidSystem
             The arrays do not fit, or are not finite. Nothing was sent.
-        ChangedByOthers
+        UpdateConflict
             Somebody else has changed the system, so what differs is not known. If he did it just now, what differed
             before was sent.
         """
@@ -346,7 +346,7 @@ class Live:
             verified=answer["verified"],
             score=answer["verification_score"],
             rows_checked=answer["rows_probed"],
-            faulty_rows=sum(faults[kind] for kind in ("over_tolerance", "untracked", "altered")),
+            faulty_rows=sum(faults[kind] for kind in ("over_tolerance", "untracked", "corrupted")),
             first_faulty_row=faults["first_row"],
         )
 
@@ -393,7 +393,7 @@ class Live:
                 break
             self._explain(session, version, x)
         undetermined: tuple[Undetermined, ...] = ()
-        if told.get("weir-undetermined", "0") != "0" or "weir-certainty" in told:
+        if told.get("weir-undetermined", "0") != "0" or "weir-accuracy-warning" in told:
             state = server.ask("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
             undetermined = undetermined_of(state)
             for doubt in doubts_about(state):
@@ -413,9 +413,9 @@ class Live:
         """Raises what keeps the system from being solved, if it is not time alone."""
         server = self._session.server
         status = server.ask("GET", f"sessions/{session}?at_least={version}")
-        if "obstacle" in status:
+        if "unsolvable_reason" in status:
             problem = latest_problem(server, session, status["sequence"])
-            error = error_of_problem({"type": "unsolved", **problem}, status["obstacle"])
+            error = error_of_problem({"type": "unsolved", **problem}, status["unsolvable_reason"])
             if isinstance(error, SolveError):
                 error.x = x if len(x) else None
             raise error

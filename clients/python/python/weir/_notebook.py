@@ -18,7 +18,7 @@ def view(status: dict[str, Any], changes: int, residuals: Sequence[float]) -> st
     """A piece of HTML in the colours of its page, light or dark."""
     facts = {
         "system": f"{status['unknowns']:,} unknowns, {status['nonzeros']:,} entries, {changes:,} changes",
-        "state": "solved" if status["settled"] else status.get("obstacle", "being solved"),
+        "state": "solved" if status["settled"] else status.get("unsolvable_reason", "being solved"),
         "method": method_in_words(status["method"], status["preconditioner"]),
         "residual": f"{status['residual_norm']:.3g}" if "residual_norm" in status else "not known yet",
     }

@@ -16,7 +16,7 @@ from weir._live import open_live
 from weir._solve import solve_once
 from weir._systems import Array, Vector, compressed_of, floats_of
 
-DIRECT = {"method": "direct", "tolerance": 1e-14, "memory_bytes_max": 1 << 50}
+DIRECT = {"method": "direct", "tolerance": 1e-14, "max_memory_bytes": 1 << 50}
 """The only memory limit is the server's. At a tolerance this close to the rounding floor, a live system solves every
 `b` from scratch with its stored factorization. A result therefore does not depend on earlier calls."""
 

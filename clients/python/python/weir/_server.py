@@ -14,7 +14,7 @@ from typing import IO, TYPE_CHECKING, TypeVar
 from weir._attached import Attached, attach
 from weir._binary import find_binary
 from weir._client import PATIENCE, Client, Key
-from weir._errors import Busy, NotAllowed, QuotaExceeded, ServerError
+from weir._errors import Busy, PermissionDenied, QuotaExceeded, ServerError
 from weir._http import Address, ConnectionLost
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ T = TypeVar("T")
 STARTS_MAX = 3
 """A server of our own that ends so often while it does one thing is not started for it again."""
 
-OF_SHARED = {"WEIR_KEY", "WEIR_ACCESS", "WEIR_OPEN", "WEIR_TLS_CERT", "WEIR_TLS_KEY"}
+OF_SHARED = {"WEIR_KEY", "WEIR_ACCESS", "WEIR_NO_AUTH", "WEIR_TLS_CERT", "WEIR_TLS_KEY"}
 """Variables of servers that others reach. One of our own is reached by this process alone, without a key."""
 
 
@@ -36,7 +36,7 @@ class Server(Client):
         """A live system that somebody else has opened here, by the id of its session.
 
         Each read of its `x` has what all have changed up to then. Who opened it sees changes that are made here when he
-        reads `x` after his own next change. His `update` then raises :class:`ChangedByOthers`, and so does his `add` to
+        reads `x` after his own next change. His `update` then raises :class:`UpdateConflict`, and so does his `add` to
         an entry of A that was changed here.
 
         Raises
@@ -149,7 +149,7 @@ def _limits() -> dict[str, str]:
     memory = f"{3 * os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE') // 4}B"
     return {
         "WEIR_MAX_BODY": memory,
-        "WEIR_MAX_BODIES": memory,
+        "WEIR_MAX_BODY_MEMORY": memory,
         "WEIR_MAX_MEMORY": memory,
         "WEIR_MAX_SESSIONS": "100000",
         "WEIR_MAX_SESSION_DURATION": "87600h",
@@ -188,7 +188,7 @@ def connect(
 
     Raises
     ------
-    KeyRefused
+    AuthenticationError
         The server wants a key, or another one.
     ServerError
         The server does not answer.
@@ -215,7 +215,7 @@ def _reached(url: str, key: Key | None, patience: float, context: ssl.SSLContext
     server = Server(url, key, patience, context)
     try:
         server.ask("GET", "status")
-    except (Busy, NotAllowed, QuotaExceeded):
+    except (Busy, PermissionDenied, QuotaExceeded):
         pass  # It is there.
     except ConnectionLost as error:
         raise ServerError(str(error), "unreachable") from error

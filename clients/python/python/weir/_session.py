@@ -25,7 +25,7 @@ from itertools import islice
 from typing import Protocol, TypeVar
 
 from weir._client import Client, begins_in_child
-from weir._errors import ChangedByOthers, Closed, NotAllowed, ServerError, SessionGone, UpdateLost, WeirError
+from weir._errors import UpdateConflict, Closed, PermissionDenied, ServerError, SessionGone, UpdateLost, WeirError
 from weir._http import Buffer, ConnectionLost
 from weir._updates import Update
 
@@ -154,7 +154,7 @@ class Session:
 
         Raises
         ------
-        ChangedByOthers
+        UpdateConflict
             It is not.
         """
         if self._counted[1]:
@@ -165,9 +165,9 @@ class Session:
     def _refuse_foreign(self) -> None:
         """Raises if somebody else has changed what we have a copy of."""
         if self._counted[1] and self._of_others is None:
-            way_out = "name what changes with add and set, or open a system of your own with weir.live(A, b)"
+            hint = "name what changes with add and set, or open a system of your own with weir.live(A, b)"
             detail = "somebody else has changed the system, so its numbers are not known here"
-            raise ChangedByOthers(detail, "changed_by_others", way_out)
+            raise UpdateConflict(detail, "changed_by_others", hint)
 
     def _count(self, session: str, version: int) -> None:
         """Counts the updates up to a version."""
@@ -188,7 +188,7 @@ class Session:
             target = f"/api/v1/sessions/{session}/stream?include_solution=false&from_sequence={life}"
             # It begins with what was opened, and that it was restored.
             lines = islice(connection.request("GET", target, accept="application/x-ndjson").lines(), 2)
-            return max((json.loads(line).get("kept_version", 0) for line in lines), default=0)
+            return max((json.loads(line).get("durable_version", 0) for line in lines), default=0)
         except ConnectionLost as error:
             if isinstance(error.__cause__, TimeoutError):
                 return 0  # So it stays unknown. Few proxies do that, and fewer systems behind them have two users.
@@ -219,7 +219,7 @@ class Session:
             self._send_all()
         except WeirError as error:
             # What could not be sent is sent with the next use, unless it may not be.
-            if isinstance(error, ServerError) and not isinstance(error, NotAllowed):
+            if isinstance(error, ServerError) and not isinstance(error, PermissionDenied):
                 raise
             self._is_copy_ahead = self._of_others is None
             while self._unsent:
@@ -255,22 +255,22 @@ class Session:
         target = f"sessions/{session}/costs?at_least={self._version}{query}"
         try:
             answer = json.loads(self.server.request("POST", target, body, content_type).read())
-        except ChangedByOthers:
+        except UpdateConflict:
             self._count(session, self.server.ask("GET", f"sessions/{session}")["system_version"])
             if update.version:
                 self.give_up()
                 raise SessionGone("the server was restarted with an old state") from None
-            way_out = "set them to their new values: system.set((i, j), value)"
+            hint = "set them to their new values: system.set((i, j), value)"
             detail = "somebody else has changed entries of A that this adds to, so their values are not known here"
-            raise ChangedByOthers(detail, "changed_by_others", way_out) from None
+            raise UpdateConflict(detail, "changed_by_others", hint) from None
         version = answer["system_version"]
         self._count(session, version)
         if version != update.version:
             latest, foreign = self._counted
             self._counted, update.version = (latest, max(foreign - 1, 0)), version
-        within = {"kept": 0.0, "pending": KEPT_LATE + answer.get("kept_within_ms", 0) / 1e3, "not_kept": float("inf")}
+        within = {"durable": 0.0, "pending": KEPT_LATE + answer.get("durable_within_ms", 0) / 1e3, "not_durable": float("inf")}
         # Without a store a session ends with its server, and is opened again from our copy.
-        update.kept_at = time.monotonic() + within[answer.get("durability", "kept")]
+        update.kept_at = time.monotonic() + within[answer.get("durability", "durable")]
         self._log.append((self._version, update))
         self._version = version
         self._unsent.popleft()

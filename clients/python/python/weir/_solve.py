@@ -36,7 +36,7 @@ class Undetermined:
     Attributes
     ----------
     freedom : str
-        ``"constant"``: the same number to all of them; ``"anything"``: their columns are empty; ``"vector"``: multiples
+        ``"constant"``: the same number to all of them; ``"arbitrary"``: their columns are empty; ``"vector"``: multiples
         of one vector.
     unknowns : tuple of int
         The first 100 of them.
@@ -139,7 +139,7 @@ def options_of(
     time_budget: float | None,
     restart: int | None,
     damping: float | None,
-    memory_max: int | None,
+    max_memory: int | None,
 ) -> dict[str, Any]:
     """Options as a server names them."""
     if time_budget is not None and not time_budget > 0:
@@ -152,7 +152,7 @@ def options_of(
         "time_budget_ms": max(1, round(1e3 * time_budget)) if time_budget and math.isfinite(time_budget) else None,
         "restart": restart and int(restart),
         "damping": damping and float(damping),
-        "memory_bytes_max": memory_max and int(memory_max),
+        "max_memory_bytes": max_memory and int(max_memory),
     }
     return {name: value for name, value in options.items() if value is not None}
 
@@ -194,7 +194,7 @@ def form_of(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], s
 def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
     """Has a server solve a checked system."""
     # Frames tell how it goes; x comes faster in binary.
-    of_stream = {"include_solution": False, "x_partial_max": 0}
+    of_stream = {"include_solution": False, "max_x_partial_entries": 0}
     if server.address().key:
         of_stream["linger_ms"] = LINGER_MS
     body, content_type = form_of(A, b, of_stream | options)
@@ -268,7 +268,7 @@ class _Told:
             raise ConnectionLost(f"the server ended the solve: {self.end['detail']}")
         x = server.request("GET", f"sessions/{session}/solution", accept="application/octet-stream").read_floats()
         if reason != "converged":
-            problem = {"type": reason, "way_out": WAYS_OUT.get(reason), **self.problem}
+            problem = {"type": reason, "hint": WAYS_OUT.get(reason), **self.problem}
             error = error_of_problem(problem, self.problem.get("detail") or self.end["detail"])
             if isinstance(error, SolveError):
                 error.x = x if len(x) else None
@@ -310,12 +310,12 @@ def doubts_about(state: dict[str, Any]) -> list[str]:
     """What one should know before one relies on a solution that a server describes."""
     undetermined = undetermined_of(state)
     doubts = [_ambiguity(undetermined)] if undetermined else []
-    return doubts + ([state["certainty"]] if "certainty" in state else [])
+    return doubts + ([state["accuracy_warning"]] if "accuracy_warning" in state else [])
 
 
 def _ambiguity(undetermined: Sequence[Undetermined]) -> str:
     part = undetermined[0]
-    added = {"constant": "a constant", "anything": "anything"}.get(part.freedom, "multiples of one vector")
+    added = {"constant": "a constant", "arbitrary": "arbitrary"}.get(part.freedom, "multiples of one vector")
     names = ", ".join(f"x[{unknown}]" for unknown in part.unknowns[:5])
     more = f" and {part.count - 5:,} more" if part.count > 5 else ""
     others = f"; {len(undetermined) - 1} more such parts" if len(undetermined) > 1 else ""

@@ -33,8 +33,8 @@ class State:
         So far every entry of x may be off; infinite where nothing is known.
     error_bound_kind : str
         ``"proven"``, ``"estimated"`` or ``"none"``.
-    engine : str or None
-        What worked: ``"relaxation"``, ``"path"``, ``"iteration"``, or None where nothing had to.
+    strategy : str or None
+        What worked: ``"relaxation"``, ``"factor_update"``, ``"iteration"``, or None where nothing had to.
     """
 
     time: datetime
@@ -44,7 +44,7 @@ class State:
     converged: bool
     error_bound: float
     error_bound_kind: BoundKind
-    engine: str | None
+    strategy: str | None
 
 
 def state_of(frame: dict[str, Any]) -> State:
@@ -58,7 +58,7 @@ def state_of(frame: dict[str, Any]) -> State:
         converged=frame.get("converged", False),
         error_bound=bound.get("absolute", math.inf),
         error_bound_kind=bound["kind"],
-        engine=frame.get("engine", {}).get("name"),
+        strategy=frame.get("strategy", {}).get("name"),
     )
 
 

@@ -50,8 +50,8 @@ pub fn addressed(request: &HttpRequest, session: Option<SessionId>) -> Result<Ad
                 Err(_) => fault("the id of a session, a UUID"),
             },
             ("acknowledge", "each") => addressed.acknowledge = Acknowledge::Each,
-            ("acknowledge", "refused") => addressed.acknowledge = Acknowledge::Refused,
-            ("acknowledge", _) => fault("`each` or `refused`"),
+            ("acknowledge", "rejected") => addressed.acknowledge = Acknowledge::Refused,
+            ("acknowledge", _) => fault("`each` or `rejected`"),
             ("source_node", name) if (1..=NAME_BYTES_MAX).contains(&name.len()) => {
                 node = Some(name.to_owned());
             }

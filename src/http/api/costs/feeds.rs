@@ -29,5 +29,5 @@ pub fn answer(
         }
         Err(error) => *HttpProblem::from(error.clone()).0,
     };
-    CostAnswer::Refused(Box::new(problem))
+    CostAnswer::Rejected(Box::new(problem))
 }

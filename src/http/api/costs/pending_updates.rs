@@ -120,7 +120,7 @@ impl PendingUpdates {
             Err(unreadable) => {
                 let Unreadable { receipt, problem } = *unreadable;
                 let weight = FAULT_WEIGHT * (1 + problem.errors.len());
-                (receipt, weight, Some(CostAnswer::Refused(Box::new(problem))))
+                (receipt, weight, Some(CostAnswer::Rejected(Box::new(problem))))
             }
         };
         self.weight += weight;
@@ -228,7 +228,7 @@ impl PendingUpdates {
         for number in numbers {
             let slot = &mut self.slots[(number - self.taken) as usize];
             slot.answer = Some(match unavailable {
-                Some(unavailable) => CostAnswer::Refused(Box::new(unavailable.into())),
+                Some(unavailable) => CostAnswer::Rejected(Box::new(unavailable.into())),
                 None => answer(&slot.receipt, verdicts.next(), standing),
             });
         }
@@ -309,7 +309,7 @@ fn answer(
     verdict: Option<CostVerdict>,
     standing: Option<Persistence>,
 ) -> CostAnswer {
-    let refused = |problem| CostAnswer::Refused(Box::new(problem));
+    let refused = |problem| CostAnswer::Rejected(Box::new(problem));
     match verdict {
         Some(CostVerdict::Accepted { system_version }) => {
             CostAnswer::Accepted(system_version, standing)

@@ -296,7 +296,7 @@ impl CostLines {
         let mut text = Vec::with_capacity(96 * answered.len());
         for (line, mut receipt, answer) in answered {
             self.tally.count(&answer);
-            let is_refused = matches!(answer, CostAnswer::Refused(_));
+            let is_refused = matches!(answer, CostAnswer::Rejected(_));
             if self.addressed.acknowledge == Acknowledge::Refused && !is_refused {
                 continue;
             }

@@ -56,7 +56,7 @@ impl Engine {
         };
         let guessed = held.pins.iter().filter(|(_, free)| free.is_guess());
         let guessed: Vec<Pin> = guessed.map(|(pin, _)| *pin).collect();
-        let has_room = self.bytes_to_judge(&guessed) <= self.choice.options.memory_bytes_max;
+        let has_room = self.bytes_to_judge(&guessed) <= self.choice.options.max_memory_bytes;
         if guessed.len() <= FOUND_MAX && has_room { guessed } else { vec![] }
     }
 

@@ -5,7 +5,7 @@
 //!
 //! The way through the files: [`PathPlan`] orders and forecasts before anything is computed (`graph`,
 //! `tree`, `structure`), [`PathEngine`] holds the factor (`factor`), `y = L⁻¹ P b` and the reads
-//! (`engine`), works changes of `A` in (`rank_one`) and measures itself (`accuracy`). The loops that
+//! (`strategy`), works changes of `A` in (`rank_one`) and measures itself (`accuracy`). The loops that
 //! time is spent in stand in `groups`. When to use a path, and when to factorise anew, is decided by
 //! the caller.
 //!

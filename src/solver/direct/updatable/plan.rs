@@ -16,7 +16,7 @@ use crate::sparse::system::Rows;
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct PathLimits {
     /// For factor, structure and vectors, also while factorising anew.
-    pub memory_bytes_max: u64,
+    pub max_memory_bytes: u64,
     /// Additions and multiplications of a factorisation.
     pub flops_max: f64,
 }
@@ -59,14 +59,14 @@ impl PathPlan {
         if stored > u64::from(u32::MAX / 2) {
             return Err(PathRefusal::TooManyEntries { entries: stored });
         }
-        let refuse_bytes = |needed_bytes| match needed_bytes > limits.memory_bytes_max {
+        let refuse_bytes = |needed_bytes| match needed_bytes > limits.max_memory_bytes {
             true => Err(PathRefusal::OutOfMemoryBudget {
                 needed_bytes,
-                limit_bytes: limits.memory_bytes_max,
+                limit_bytes: limits.max_memory_bytes,
             }),
             false => Ok(()),
         };
-        refuse_bytes(hopeless_bytes(rows, limits.memory_bytes_max))?;
+        refuse_bytes(hopeless_bytes(rows, limits.max_memory_bytes))?;
         let graph = Graph::of(rows);
         let (order, position) = elimination_order(&graph)?;
         let graph = graph.renamed(&order, &position);

@@ -373,8 +373,8 @@ impl LiveEngine {
             (BoundKind::None, None) => Accuracy::of_bound(error_bound),
             (_, None) => {
                 let error = error_bound.relative.unwrap_or(f64::INFINITY);
-                let certainty = Accuracy::certainty(error, 0.0).map(str::to_owned);
-                Accuracy { certainty, ..Accuracy::of_bound(error_bound) }
+                let accuracy_warning = Accuracy::accuracy_warning(error, 0.0).map(str::to_owned);
+                Accuracy { accuracy_warning, ..Accuracy::of_bound(error_bound) }
             }
         }
     }
@@ -395,12 +395,12 @@ impl Verdict {
     /// of the correction plus one rounding.
     fn tighten(&mut self, of_correction: StatedBound, size: f64) {
         let absolute = of_correction.absolute + f64::EPSILON * size;
-        let Accuracy { error_bound, certainty, .. } = &mut self.accuracy;
+        let Accuracy { error_bound, accuracy_warning, .. } = &mut self.accuracy;
         if absolute < error_bound.absolute {
             let was_tight = error_bound.is_tight();
             *error_bound = StatedBound::stated(of_correction.kind, absolute, size);
             // A warning beside a tight bound is about the conditioning of the matrix, and stays.
-            certainty.take_if(|_| !was_tight && error_bound.is_tight());
+            accuracy_warning.take_if(|_| !was_tight && error_bound.is_tight());
         }
     }
 

@@ -24,7 +24,7 @@ impl LiveEngine {
                     self.proof.has_changed_since_search()
                         && self.proof.can_detach(&self.live, snapshot_bytes)
                 }
-                EngineName::Path => {
+                EngineName::FactorUpdate => {
                     let path = self.path.as_ref();
                     path.is_some_and(|path| path.can_detach(&self.live, snapshot_bytes))
                 }
@@ -46,10 +46,10 @@ impl LiveEngine {
         let (live, version, nonzeros) = (&self.live, self.version, self.live.matrix().nonzeros());
         let mut since = Since::snapshot_of(nonzeros);
         let (kind, task) = match engine {
-            EngineName::Path => {
+            EngineName::FactorUpdate => {
                 let task;
                 (task, since) = self.path.as_mut()?.detach(nonzeros)?;
-                (SetUpKind::Path, Task::Path(task, live.snapshot(version)))
+                (SetUpKind::FactorUpdate, Task::Path(task, live.snapshot(version)))
             }
             EngineName::Iteration if !self.dominance_is_in_doubt() => {
                 match self.iteration.can_analyse_apart(live, self.standing.class(), self.aim()) {
@@ -150,7 +150,7 @@ impl LiveEngine {
     pub fn lose(&mut self, evidence: &str) {
         match self.pending.take().map(|pending| pending.kind) {
             None => {}
-            Some(SetUpKind::Path) => self.path.iter_mut().for_each(Path::refuse),
+            Some(SetUpKind::FactorUpdate) => self.path.iter_mut().for_each(Path::refuse),
             Some(SetUpKind::Witness) => self.proof.put_off(),
             Some(SetUpKind::Analysis) => self.iteration.lost_analysis(),
             Some(SetUpKind::Method) => self.iteration.lost(evidence),
@@ -166,7 +166,7 @@ impl LiveEngine {
             EngineName::Iteration if self.dominance_is_in_doubt() => {
                 self.proof.search_work_max(self.live.matrix().nonzeros() as u64)
             }
-            EngineName::Path | EngineName::Iteration => foreseen,
+            EngineName::FactorUpdate | EngineName::Iteration => foreseen,
         }
     }
 

@@ -51,7 +51,7 @@ impl LiveEngine {
                 self.iteration.abandon();
             }
             Correction::Precondition => self.iteration.renew(),
-            Correction::Restart | Correction::OtherMethod => self.begin_anew(),
+            Correction::Restart | Correction::SwitchMethod => self.begin_anew(),
         }
         self.anew.forget();
         self.updates.is_refined = false;
@@ -75,11 +75,11 @@ impl LiveEngine {
         self.iteration.renew();
         self.live.rebuild();
         // One that is being set up is new as it is.
-        let is_pending = self.is_pending(SetUpKind::Path);
+        let is_pending = self.is_pending(SetUpKind::FactorUpdate);
         if let Some(path) = &mut self.path
             && !is_pending
         {
-            let bytes_max = self.iteration.options().memory_bytes_max;
+            let bytes_max = self.iteration.options().max_memory_bytes;
             *path = Path::new(bytes_max, self.live.matrix().nonzeros());
         }
     }

@@ -195,7 +195,7 @@ impl LiveInquiry<'_> {
         if found.bound < answer.bound {
             (answer.value, answer.bound) = (Some(found.value), found.bound);
             answer.kind = if quotient.is_some() { BoundKind::Proven } else { BoundKind::Estimated };
-            (answer.failure, answer.method) = (0.0, EntryMethod::Path);
+            (answer.failure, answer.method) = (0.0, EntryMethod::FactorUpdate);
             answer.reasons.push(
                 "a solve with the session's factor tells what the residual does to it".to_owned(),
             );

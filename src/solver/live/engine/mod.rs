@@ -137,7 +137,7 @@ impl LiveEngine {
         let tolerance = Tolerance::new(options.tolerance, system.rhs());
         let limits = SearchLimits {
             entries_max: SEARCH_PRODUCTS_MAX * system.nonzeros().max(system.order()) as u64,
-            memory_bytes_max: options.memory_bytes_max,
+            max_memory_bytes: options.max_memory_bytes,
         };
         let proof = Proof::of(&rest.analysis, system.rows(), limits);
         let updates = UpdateTolerance::new(options.update_tolerance, &rest.analysis, system.rows());
@@ -157,7 +157,7 @@ impl LiveEngine {
         let path = path_is_allowed(iteration.options().method)
             && (iteration.is_direct() || gap(&rest.analysis) < COMFORTABLE_GAP);
         let path =
-            path.then(|| Path::new(iteration.options().memory_bytes_max, live.matrix().nonzeros()));
+            path.then(|| Path::new(iteration.options().max_memory_bytes, live.matrix().nonzeros()));
         let mut new = Self {
             norm_at_most: f64::INFINITY,
             max_at_most: f64::INFINITY,
@@ -327,7 +327,7 @@ impl LiveEngine {
         }
         let (done, norm) = match engine {
             EngineName::Relaxation => self.relax(entries_max),
-            EngineName::Path => self.follow_path(entries_max),
+            EngineName::FactorUpdate => self.follow_path(entries_max),
             EngineName::Iteration => self.iterate(entries_max),
         };
         match (norm, &done.end) {
@@ -355,7 +355,7 @@ impl LiveEngine {
     }
 
     fn follow_path(&mut self, entries_max: u64) -> (LiveWork, Option<f64>) {
-        let is_pending = self.is_pending(SetUpKind::Path);
+        let is_pending = self.is_pending(SetUpKind::FactorUpdate);
         let goal = PathGoal {
             threshold: self.tolerance.certain_threshold(),
             is_near_floor: self.is_near_floor(),
@@ -664,12 +664,12 @@ fn path_is_allowed(method: MethodName) -> bool {
 }
 
 fn gap(analysis: &Analysis) -> f64 {
-    analysis.row_dominance.relative_gap_min.max(analysis.column_dominance.relative_gap_min)
+    analysis.row_dominance.min_relative_gap.max(analysis.column_dominance.min_relative_gap)
 }
 
 /// The entries that a matrix may come to hold under changes.
 fn entries_max(nonzeros: usize, order: usize, options: &Options) -> usize {
-    let by_memory = usize::try_from(options.memory_bytes_max / ENTRY_BYTES).unwrap_or(ENTRIES_MAX);
+    let by_memory = usize::try_from(options.max_memory_bytes / ENTRY_BYTES).unwrap_or(ENTRIES_MAX);
     let by_growth = (GROWTH_MAX * nonzeros).saturating_add(GROWTH_ROW_MAX * order);
     by_growth.min(by_memory).max(nonzeros).min(ENTRIES_MAX)
 }

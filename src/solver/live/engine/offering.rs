@@ -30,7 +30,7 @@ impl LiveEngine {
     fn offer(&self, engine: EngineName, is_settled: bool) -> Option<Offer> {
         let offer = match engine {
             EngineName::Relaxation => self.offer_relaxation(is_settled)?,
-            EngineName::Path => self.offer_path(is_settled)?,
+            EngineName::FactorUpdate => self.offer_path(is_settled)?,
             EngineName::Iteration => self.offer_iteration(is_settled)?,
         };
         (!is_settled || offer.set_up.nonzeros > 0).then_some(offer)
@@ -74,11 +74,11 @@ impl LiveEngine {
     }
 
     fn offer_path(&self, is_settled: bool) -> Option<Offer> {
-        let path = self.path.as_ref().filter(|_| !self.is_pending(SetUpKind::Path))?;
+        let path = self.path.as_ref().filter(|_| !self.is_pending(SetUpKind::FactorUpdate))?;
         let (predicted, set_up) = path.predicted(&self.live)?;
         let predicted = if is_settled { Work::default() } else { predicted };
         Some(Offer {
-            engine: EngineName::Path,
+            engine: EngineName::FactorUpdate,
             predicted,
             set_up,
             step: predicted,
@@ -130,7 +130,9 @@ impl LiveEngine {
     pub(super) fn is_settled_but_for_set_ups(&self, engine: EngineName) -> bool {
         let sets_up = match engine {
             EngineName::Relaxation => !self.proof.holds(),
-            EngineName::Path => self.offer_path(true).is_some_and(|o| o.set_up.nonzeros > 0),
+            EngineName::FactorUpdate => {
+                self.offer_path(true).is_some_and(|o| o.set_up.nonzeros > 0)
+            }
             EngineName::Iteration => false,
         };
         self.is_settled() && !sets_up

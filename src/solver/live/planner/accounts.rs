@@ -83,7 +83,7 @@ impl Accounts {
 fn place(engine: EngineName) -> usize {
     match engine {
         EngineName::Relaxation => 0,
-        EngineName::Path => 1,
+        EngineName::FactorUpdate => 1,
         EngineName::Iteration => 2,
     }
 }

@@ -314,7 +314,9 @@ impl Governor {
         let speed = self.experience(offer.engine).speed();
         let budget = match offer.engine {
             EngineName::Relaxation if rival.is_finite() => self.budget(offer, rival),
-            EngineName::Relaxation | EngineName::Path | EngineName::Iteration => Duration::MAX,
+            EngineName::Relaxation | EngineName::FactorUpdate | EngineName::Iteration => {
+                Duration::MAX
+            }
         };
         let left = self.accounts.left(offer.engine, budget);
         let slice = left.min(SLICE).as_secs_f64();
@@ -365,7 +367,7 @@ impl Governor {
     fn experience(&self, engine: EngineName) -> &Experience {
         match engine {
             EngineName::Relaxation => &self.relaxation,
-            EngineName::Path => &self.path,
+            EngineName::FactorUpdate => &self.path,
             EngineName::Iteration => &self.iteration,
         }
     }
@@ -373,7 +375,7 @@ impl Governor {
     fn experience_mut(&mut self, engine: EngineName) -> &mut Experience {
         match engine {
             EngineName::Relaxation => &mut self.relaxation,
-            EngineName::Path => &mut self.path,
+            EngineName::FactorUpdate => &mut self.path,
             EngineName::Iteration => &mut self.iteration,
         }
     }
@@ -552,7 +554,7 @@ mod tests {
 
     const RELAXATION: EngineName = EngineName::Relaxation;
     const ITERATION: EngineName = EngineName::Iteration;
-    const PATH: EngineName = EngineName::Path;
+    const PATH: EngineName = EngineName::FactorUpdate;
 
     #[test]
     fn a_set_up_is_made_in_the_background_when_it_is_long_or_may_become_so() {
@@ -713,7 +715,7 @@ mod tests {
         let truths = |version: u64| {
             let held_up = if version == 20 { 5.0 } else { 1.0 };
             vec![
-                Truth::of(EngineName::Path, 1_000_000, 1_000_000, 1.5 * held_up),
+                Truth::of(EngineName::FactorUpdate, 1_000_000, 1_000_000, 1.5 * held_up),
                 Truth::of(EngineName::Iteration, 1_600_000, 1_600_000, 1.5),
             ]
         };

@@ -130,7 +130,7 @@ impl Held {
     }
 
     /// What rounding of the last measurement can come to: a guess from above where that is next to nothing
-    /// beside `kept`, O(n) for a residual that is fresh; else with a pass over `A`, by which a residual that
+    /// beside `durable`, O(n) for a residual that is fresh; else with a pass over `A`, by which a residual that
     /// is not fresh is measured. Once for each measurement, then O(1).
     fn rounding_beside(&mut self, kept: f64, live: &mut LiveSystem) -> f64 {
         if self.rounding_of(live).is_none() && live.is_fresh() {
@@ -171,7 +171,7 @@ impl Held {
     /// With at least `maxᵢ |xᵢ| / vᵢ` and `maxᵢ |bᵢ| / wᵢ`.
     fn rounding_for(&mut self, live: &LiveSystem, x_over_v: f64, b_over_w: f64) -> f64 {
         let size_over_w = (x_over_v * self.products_most(live) + b_over_w) * UP;
-        let terms = live.row_entries_max;
+        let terms = live.max_row_entries;
         // What vanishes is no part of the size.
         (slack(terms, size_over_w) + slack(terms, 0.0) / self.w_least) * UP
     }

@@ -135,7 +135,7 @@ impl Proof {
     pub fn can_detach(&self, live: &LiveSystem, snapshot_bytes: u64) -> bool {
         let (order, nonzeros) = (live.order() as u64, live.matrix().nonzeros() as u64);
         let search_bytes = WitnessTask::peak_bytes(order, nonzeros);
-        search_bytes.saturating_add(snapshot_bytes) <= self.limits.memory_bytes_max
+        search_bytes.saturating_add(snapshot_bytes) <= self.limits.max_memory_bytes
     }
 
     /// A search to be made on a snapshot.

@@ -75,7 +75,7 @@ fn goal(tolerance: &Tolerance) -> NormGoal {
 
 fn least(live: &LiveSystem, goal: NormGoal) -> u64 {
     if !live.is_crowded() {
-        return 4 * live.column_entries_max as u64;
+        return 4 * live.max_column_entries as u64;
     }
     let product = live.matrix().nonzeros() as u64;
     let passes = live.passes_to(goal).clamp(PASSES_MIN, PASSES_OF_A_RUN);

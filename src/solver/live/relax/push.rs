@@ -105,7 +105,7 @@ impl LiveSystem {
         // The upper half rounds down by less than 2⁻²⁰.
         let largest = f64::from_bits((u64::from(largest) + 1) << 32);
         self.largest = self.largest.max(largest);
-        let size = largest_before + (2 * self.row_entries_max + 1) as f64 * self.growth * largest;
+        let size = largest_before + (2 * self.max_row_entries + 1) as f64 * self.growth * largest;
         self.drift += self.drift_of_push(rounds.min(steps), size);
         if ended == Err(PushEnd::Ended(RelaxationEnd::OverBudget)) {
             let run = Run { row: resume, served, ceiling, largest_before: size };
@@ -145,7 +145,7 @@ impl LiveSystem {
     /// two rounds add to it, as a row that is passed over meets two rounds of steps at most before it is
     /// relaxed itself.
     fn drift_of_push(&self, rounds: u64, size: f64) -> f64 {
-        let steps = rounds as f64 * self.row_entries_max as f64;
+        let steps = rounds as f64 * self.max_row_entries as f64;
         2.0 * f64::EPSILON * steps * size
     }
 

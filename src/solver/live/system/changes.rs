@@ -88,9 +88,9 @@ impl LiveSystem {
         self.nodes[row].digest.entry_changed(col, old, new);
         if is_new {
             self.nodes[col].mark_overlaid();
-            note_longer(&mut self.row_entries_max, self.matrix.row_len_up_to(row, COUNTED_MAX));
+            note_longer(&mut self.max_row_entries, self.matrix.row_len_up_to(row, COUNTED_MAX));
             let column_len = self.matrix.column_len_up_to(col, COUNTED_MAX);
-            note_longer(&mut self.column_entries_max, column_len);
+            note_longer(&mut self.max_column_entries, column_len);
         }
         if row == col {
             self.nodes[row].set_diagonal(new);

@@ -164,6 +164,6 @@ impl LiveSystem {
         self.passed[row] = 0;
         // A row that holds nothing adds no rounding, but what was seen of all rows is no longer so.
         self.largest = self.largest.max(f64::MIN_POSITIVE);
-        self.drift += self.row_entries_max as f64 * f64::EPSILON * size;
+        self.drift += self.max_row_entries as f64 * f64::EPSILON * size;
     }
 }

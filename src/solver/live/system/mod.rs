@@ -60,8 +60,8 @@ pub struct LiveSystem {
     /// How far rounding can have taken any entry of `r` since it was measured.
     pub(super) drift: f64,
     /// At least the entries of the longest row, and of the longest column.
-    pub(super) row_entries_max: usize,
-    pub(super) column_entries_max: usize,
+    pub(super) max_row_entries: usize,
+    pub(super) max_column_entries: usize,
     /// At least `|aₖᵢ| / |aᵢᵢ|` of every entry whose column has a diagonal.
     pub(super) growth: f64,
     /// What a sweep left of the norm that it had met, when that was measured last.
@@ -166,8 +166,8 @@ impl LiveSystem {
             threshold: Threshold::of(threshold),
             largest: 0.0,
             drift: 0.0,
-            row_entries_max: 0,
-            column_entries_max: 0,
+            max_row_entries: 0,
+            max_column_entries: 0,
             growth: 0.0,
             fall: None,
             contraction: None,
@@ -188,8 +188,8 @@ impl LiveSystem {
         let matrix = &live.matrix;
         let row_len = |row| matrix.row_len_up_to(row, 0).unwrap_or(0);
         let column_len = |col| matrix.column_len_up_to(col, 0).unwrap_or(0);
-        live.row_entries_max = (0..order).map(row_len).max().unwrap_or(0);
-        live.column_entries_max = (0..order).map(column_len).max().unwrap_or(0);
+        live.max_row_entries = (0..order).map(row_len).max().unwrap_or(0);
+        live.max_column_entries = (0..order).map(column_len).max().unwrap_or(0);
         live.growth = (0..order).map(|col| live.column_growth(col)).fold(0.0, f64::max);
         live.write_x(x);
         Ok(live)

@@ -59,14 +59,14 @@ pub(crate) struct Path {
 
 impl Path {
     /// For a matrix of so many entries.
-    pub fn new(memory_bytes_max: u64, nonzeros: usize) -> Self {
-        let limits = PathLimits { memory_bytes_max, flops_max: FLOPS_MAX };
+    pub fn new(max_memory_bytes: u64, nonzeros: usize) -> Self {
+        let limits = PathLimits { max_memory_bytes, flops_max: FLOPS_MAX };
         let retry_max = RETRY_MAX_LEAST.max(nonzeros as u64);
         Self { stage: PathStage::Unplanned, limits, retry_after: RETRY_MIN, retry_max }
     }
 
     pub fn limit_memory(&mut self, bytes_max: u64) {
-        self.limits.memory_bytes_max = self.limits.memory_bytes_max.min(bytes_max.max(1));
+        self.limits.max_memory_bytes = self.limits.max_memory_bytes.min(bytes_max.max(1));
     }
 
     pub fn is_ready(&self) -> bool {
@@ -245,7 +245,7 @@ impl Path {
             PathStage::Ready(ready) if ready.wants_factor() => ready.forecast.peak_bytes,
             PathStage::Ready(_) | PathStage::Refused { .. } => return false,
         };
-        needed_bytes.saturating_add(snapshot_bytes) <= self.limits.memory_bytes_max
+        needed_bytes.saturating_add(snapshot_bytes) <= self.limits.max_memory_bytes
     }
 
     /// The set-up that is next, to be made on a snapshot, and what it has to be told of changes meanwhile. None where

@@ -114,7 +114,7 @@ impl Iteration {
         self.wants_analysis(class, aim)
             && !self.analyses_here
             && self.method.memory_bytes().saturating_add(bytes)
-                <= self.choice.options.memory_bytes_max
+                <= self.choice.options.max_memory_bytes
     }
 
     /// That analysis, on a snapshot.

@@ -464,10 +464,10 @@ impl Iteration {
         if run.norm() <= target && !is_refining {
             return self.arrive(live, aim, work, ended);
         }
-        if self.iterations_since >= self.choice.options.iterations_max {
-            let iterations_max = self.choice.options.iterations_max;
+        if self.iterations_since >= self.choice.options.max_iterations {
+            let max_iterations = self.choice.options.max_iterations;
             let residual_norm = run.norm();
-            let reason = StopReason::IterationLimit { iterations_max, residual_norm };
+            let reason = StopReason::IterationLimit { max_iterations, residual_norm };
             return self.fail(live, aim, work, ended, reason);
         }
         let limits = (&self.choice.options, &self.unwanted);
@@ -496,7 +496,7 @@ impl Iteration {
                 self.iteration += 1;
                 self.iterations_since += 1;
                 self.wear.iterated(step);
-                let left = self.choice.options.iterations_max.saturating_sub(self.iterations_since);
+                let left = self.choice.options.max_iterations.saturating_sub(self.iterations_since);
                 let measured = course.after_iteration(&problem, &mut self.method, left);
                 match measured {
                     Ok(product) => {
@@ -524,9 +524,9 @@ fn problem<'a>(
     (options, unwanted): (&Options, &'a CancelToken),
     iteration: u64,
 ) -> Problem<'a> {
-    let memory_bytes_max = options.memory_bytes_max;
+    let max_memory_bytes = options.max_memory_bytes;
     let rows = live.matrix().stored_rows();
-    Problem { threshold, iteration, memory_bytes_max, ..Problem::new(rows, rhs, unwanted) }
+    Problem { threshold, iteration, max_memory_bytes, ..Problem::new(rows, rhs, unwanted) }
 }
 
 fn times(work: Work, count: u64) -> Work {

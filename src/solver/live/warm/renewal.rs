@@ -24,7 +24,7 @@ impl Iteration {
         let is_known = standing.class() == self.class;
         // On the spot the old one is freed first.
         let fits =
-            || self.bytes_in_background(live, &problem) <= self.choice.options.memory_bytes_max;
+            || self.bytes_in_background(live, &problem) <= self.choice.options.max_memory_bytes;
         is_known && self.choice.candidate.has_long_set_up() && self.is_due(&problem, aim) && fits()
     }
 
@@ -39,9 +39,9 @@ impl Iteration {
             self.wear.snapshot_taken();
             (Box::new(method), Box::new(live.snapshot(version)))
         });
-        let (memory_bytes_max, generation) =
-            (self.choice.options.memory_bytes_max, self.generation);
-        MethodTask { method, snapshot, memory_bytes_max, generation }
+        let (max_memory_bytes, generation) =
+            (self.choice.options.max_memory_bytes, self.generation);
+        MethodTask { method, snapshot, max_memory_bytes, generation }
     }
 
     /// At the peak of the next step of a set-up in the background, the method in force included.

@@ -175,7 +175,7 @@ impl Wear {
         excess as u64 * self.step.nonzeros
     }
 
-    /// Whether a fresh set-up, which would take `set_up`, pays: when the iterations that it would have
+    /// Whether a fresh set-up, which would take `setup`, pays: when the iterations that it would have
     /// saved, and those that it would save on the present run (`foreseen`), cost as much as it does.
     pub fn is_out(&self, set_up: Work, foreseen: u64) -> bool {
         self.is_worn() && self.wasted + foreseen > set_up.nonzeros

@@ -83,7 +83,7 @@ struct Transfers {
 
 impl Hierarchy {
     /// Sets the levels up for `A`, whose columns ascend within a row. About as much work as 30 products
-    /// with `A`; the set-up never holds more than `memory_bytes_max` beyond `A`.
+    /// with `A`; the set-up never holds more than `max_memory_bytes` beyond `A`.
     ///
     /// # Errors
     /// See [`AmgRefusal`]. A matrix may be unfit without being refused: then the drivers make no progress
@@ -92,19 +92,19 @@ impl Hierarchy {
     pub fn build(
         rows: Rows<'_>,
         symmetry: Symmetry,
-        memory_bytes_max: u64,
+        max_memory_bytes: u64,
     ) -> Result<Self, AmgRefusal> {
-        Self::build_unless(rows, symmetry, memory_bytes_max, &CancelToken::new())
+        Self::build_unless(rows, symmetry, max_memory_bytes, &CancelToken::new())
     }
 
     /// [`build`](Self::build), left off soon after `unwanted` is set.
     pub fn build_unless(
         rows: Rows<'_>,
         symmetry: Symmetry,
-        memory_bytes_max: u64,
+        max_memory_bytes: u64,
         unwanted: &CancelToken,
     ) -> Result<Self, AmgRefusal> {
-        let mut ledger = Ledger::new(memory_bytes_max, unwanted.clone());
+        let mut ledger = Ledger::new(max_memory_bytes, unwanted.clone());
         let (mut matrix, scale) = UnitMatrix::scaled(rows, symmetry, &mut ledger)?;
         ledger.take(8 * matrix.rows() as u64)?;
         let mut v: Vec<f64> = scale.iter().map(|scale| 1.0 / scale).collect();

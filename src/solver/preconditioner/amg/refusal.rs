@@ -25,7 +25,7 @@ pub enum AmgRefusal {
         "coarsening fills in: {entries} entries down to level {level}, more than {limit} times those of the matrix"
     )]
     Densified { level: usize, entries: u64, limit: u64 },
-    #[error("{needed_bytes} bytes would be needed, more than memory_bytes_max = {limit_bytes}")]
+    #[error("{needed_bytes} bytes would be needed, more than max_memory_bytes = {limit_bytes}")]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
     /// Left off on request.
     #[error("the set-up was left off, nobody wants it any more")]

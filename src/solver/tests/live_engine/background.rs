@@ -126,11 +126,11 @@ fn a_path_that_comes_home_behind_catches_up_and_solves() {
     let mut model = Model::of(&system);
     let mut draws = Draws::seeded(30);
     let mut live = of_method(system, MethodName::Hybrid);
-    let plan = made(&mut live, EngineName::Path);
+    let plan = made(&mut live, EngineName::FactorUpdate);
     change_values(&mut live, &mut model, &mut draws, 5);
     assert!(take_over(&mut live, plan).starts_with("plan"));
-    let job = live.detach(EngineName::Path).expect("a factor is next");
-    assert!(live.offers().iter().all(|offer| offer.engine != EngineName::Path));
+    let job = live.detach(EngineName::FactorUpdate).expect("a factor is next");
+    assert!(live.offers().iter().all(|offer| offer.engine != EngineName::FactorUpdate));
     change_values(&mut live, &mut model, &mut draws, 6);
     let factor = job.run();
     change_values(&mut live, &mut model, &mut draws, 6);
@@ -140,7 +140,7 @@ fn a_path_that_comes_home_behind_catches_up_and_solves() {
     let before = live.memory_bytes();
     let (mut touched, mut end) = (0, LiveEnd::Paused);
     while end == LiveEnd::Paused {
-        let done = live.work(EngineName::Path, 1);
+        let done = live.work(EngineName::FactorUpdate, 1);
         (touched, end) = (touched + done.work.nonzeros, done.end);
     }
     assert_eq!(end, LiveEnd::Settled);
@@ -157,7 +157,7 @@ fn a_storm_that_outruns_every_factor_pays_for_few() {
     let n = model.b.len();
     let (mut attempts, mut changes) = (0, 0);
     for _ in 0..300 {
-        let job = live.detach(EngineName::Path);
+        let job = live.detach(EngineName::FactorUpdate);
         attempts += usize::from(job.is_some());
         // Everything changes while it is out.
         for row in 0..n {
@@ -338,7 +338,7 @@ fn take_over_all(live: &mut Live) {
 fn a_set_up_that_is_lost_costs_nothing_but_itself() {
     let system = gallery::poisson_2d(14, 1).unwrap();
     let mut draws = Draws::seeded(34);
-    for engine in [EngineName::Path, EngineName::Relaxation] {
+    for engine in [EngineName::FactorUpdate, EngineName::Relaxation] {
         let mut live = of_method(system.clone(), MethodName::Hybrid);
         let mut model = Model::of(&system);
         drop(live.detach(engine).expect("something to set up"));
@@ -356,9 +356,9 @@ fn nobody_waits_for_a_set_up_that_is_no_longer_wanted() {
     let mut live = of_method(system, MethodName::Hybrid);
     let unwanted = CancelToken::new();
     live.heed(unwanted.clone());
-    let plan = made(&mut live, EngineName::Path);
+    let plan = made(&mut live, EngineName::FactorUpdate);
     take_over(&mut live, plan);
-    let job = live.detach(EngineName::Path).unwrap();
+    let job = live.detach(EngineName::FactorUpdate).unwrap();
     unwanted.cancel();
     let set_up = job.run();
     assert_eq!((set_up.work().nonzeros, set_up.memory_bytes()), (0, 0));

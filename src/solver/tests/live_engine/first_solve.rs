@@ -58,7 +58,7 @@ fn a_solve_whose_set_ups_are_made_apart_comes_to_the_same() {
 fn a_method_that_turns_out_unfit_while_it_is_set_up_apart_gives_way() {
     // A factorisation of 1 MB at most: hybrid goes on with what fits.
     let system = gallery::poisson_2d(80, 1).unwrap();
-    let options = Options { memory_bytes_max: 1_000_000, ..Options::default() };
+    let options = Options { max_memory_bytes: 1_000_000, ..Options::default() };
     let mut expected = opened(system.clone(), options.clone());
     let mut switches = 0;
     while let step = expected.step()
@@ -118,7 +118,7 @@ fn a_set_up_for_a_method_that_was_corrected_away_is_dropped() {
     let (_, system, options) = cases().swap_remove(2);
     let mut engine = opened(system, options);
     let made: SetUp = SetUpJob::of_solve(&mut engine, 0).unwrap().run();
-    let corrected = engine.correct(crate::advanced::Correction::OtherMethod).unwrap();
+    let corrected = engine.correct(crate::advanced::Correction::SwitchMethod).unwrap();
     assert!(engine.waits_for_set_up(), "it is still out");
     made.bring_home(&mut engine);
     assert!(solve_apart(&mut engine) > 0, "{} is set up for itself", corrected.method);

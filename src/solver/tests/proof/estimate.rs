@@ -30,7 +30,7 @@ fn drawn(rng: &mut ChaCha8Rng, is_symmetric: bool) -> Dense {
 fn with_estimate(mut live: Live) -> Option<Live> {
     live.settle();
     for _ in 0..3 {
-        live.work(EngineName::Path, u64::MAX);
+        live.work(EngineName::FactorUpdate, u64::MAX);
     }
     let kind = (0..12).map(|_| live.error_bound().kind).last();
     (kind == Some(BoundKind::Estimated)).then_some(live)

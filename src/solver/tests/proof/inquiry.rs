@@ -24,7 +24,7 @@ fn options(accuracy: Accuracy) -> InquiryOptions {
         failure: 0.0,
         seed: 5,
         entries_max: 1 << 32,
-        memory_bytes_max: 1 << 30,
+        max_memory_bytes: 1 << 30,
     }
 }
 
@@ -214,7 +214,7 @@ fn without_room_for_a_factor_the_error_is_still_estimated() {
     // One negative diagonal entry, and far below what stands beside it.
     *matrix.get_mut(5, 5).unwrap() *= -0.01;
     let system = LinearSystem::new(matrix, rhs).unwrap();
-    let few = InquiryOptions { memory_bytes_max: 300_000, ..options(Accuracy::Relative(1e-4)) };
+    let few = InquiryOptions { max_memory_bytes: 300_000, ..options(Accuracy::Relative(1e-4)) };
     let answer = ask(&system, &[700], few).remove(0);
     assert_eq!((answer.method, answer.kind), (EntryMethod::Solve, BoundKind::Estimated));
     let error = (answer.value.unwrap() - solve_directly(&system)[700]).abs();
@@ -281,7 +281,7 @@ fn patience_that_ends_is_heeded() {
     let system = gallery::poisson_2d(200, 3).unwrap();
     let looks = Cell::new(0);
     let is_patient = || looks.replace(looks.get() + 1) < 10;
-    let few = InquiryOptions { memory_bytes_max: 1 << 20, ..options(Accuracy::Relative(1e-9)) };
+    let few = InquiryOptions { max_memory_bytes: 1 << 20, ..options(Accuracy::Relative(1e-9)) };
     let mut inquiry = Inquiry::open(system, few, Patience(&is_patient)).unwrap();
     let answer = inquiry.answer(20_100, 1).unwrap();
     assert_eq!(answer.end, EntryEnd::OutOfTime, "{answer:?}");
@@ -316,7 +316,7 @@ fn a_large_grid_without_a_small_factor_is_solved_all_the_same() {
     let system = gallery::poisson_2d(150, 3).unwrap();
     let x = solve_directly(&system);
     // Too little for a factor's path, enough for an iteration.
-    let few = InquiryOptions { memory_bytes_max: 6 << 20, ..options(Accuracy::Relative(1e-6)) };
+    let few = InquiryOptions { max_memory_bytes: 6 << 20, ..options(Accuracy::Relative(1e-6)) };
     let answer = ask(&system, &[11_175], few).remove(0);
     assert_eq!(
         (answer.method, answer.kind),

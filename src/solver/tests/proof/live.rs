@@ -15,7 +15,7 @@ use crate::tests::support::{Live, solve, system_of};
 use crate::{Change, MethodName, Options, Update, gallery};
 
 fn options(accuracy: Accuracy) -> InquiryOptions {
-    InquiryOptions { accuracy, failure: 0.0, seed: 1, entries_max: 1 << 32, memory_bytes_max: 0 }
+    InquiryOptions { accuracy, failure: 0.0, seed: 1, entries_max: 1 << 32, max_memory_bytes: 0 }
 }
 
 /// A live engine of a system that has been solved to a part of its digits.
@@ -167,7 +167,8 @@ fn an_entry_of_a_grid_with_a_factor_is_exact_up_to_rounding() {
         delta.edit_rhs(3, Change::Add(2.0), None);
         live.apply(&delta).unwrap();
         live.settle();
-        if let Some(plan) = live.offers().into_iter().find(|offer| offer.engine == EngineName::Path)
+        if let Some(plan) =
+            live.offers().into_iter().find(|offer| offer.engine == EngineName::FactorUpdate)
         {
             live.work(plan.engine, u64::MAX);
             live.work(plan.engine, u64::MAX);
@@ -185,7 +186,11 @@ fn an_entry_of_a_grid_with_a_factor_is_exact_up_to_rounding() {
         let answers = ask(&mut live, &asked, options(Accuracy::Absolute(1e-12)));
         let x = refined(&live);
         for answer in answers {
-            assert_eq!((answer.method, answer.kind), (EntryMethod::Path, kind), "{answer:?}");
+            assert_eq!(
+                (answer.method, answer.kind),
+                (EntryMethod::FactorUpdate, kind),
+                "{answer:?}"
+            );
             let error = (answer.value.unwrap() - x[answer.entry]).abs();
             assert!(error <= answer.bound, "{error:e}: {answer:?}");
             assert!(answer.bound < 1e-8 * (1.0 + x[answer.entry].abs()), "{answer:?}");

@@ -16,7 +16,7 @@ sessions:
   method: hybrid
   client:
     opens_at: 5 ms
-    returns_after: 5 ms
+    reconnects_after: 5 ms
   costs:
     starts_at: 10 ms
     every: 40 ms
@@ -28,6 +28,6 @@ faults:
 - node: 1
   at: 87 ms
   kind: store_down
-  lasts: 483.538 ms
+  duration: 483.538 ms
 - at: 538 ms
   kind: store_loses_all

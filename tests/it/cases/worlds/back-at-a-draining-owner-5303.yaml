@@ -19,8 +19,8 @@ sessions:
   method: hybrid
   client:
     pause: 30 ms
-    returns_after: 5 ms
-    sends_to: 0
+    reconnects_after: 5 ms
+    sender_node: 0
   costs:
     starts_at: 5 ms
     every: 200 ms
@@ -33,10 +33,10 @@ faults:
 - at: 342 ms
   kind: cut
   peer: 2
-  lasts: 303.9 ms
+  duration: 303.9 ms
 - at: 505 ms
   kind: restart
-  lasts: 52.6 ms
+  duration: 52.6 ms
 - node: 2
   at: 529 ms
   kind: restart

@@ -17,9 +17,9 @@ sessions:
     nonzeros: 120
   method: hybrid
   client:
-    balanced: true
+    load_balanced: true
     opens_at: 2 ms
-    returns_after: 20 ms
+    reconnects_after: 20 ms
   costs:
     starts_at: 3 ms
     every: 50 ms
@@ -27,7 +27,7 @@ sessions:
     costs: 1
     entries: 0
     magnitude: 0.1
-    unnamed_every: 2
+    unkeyed_every: 2
 faults:
 - node: 1
   at: 36 ms
@@ -35,7 +35,7 @@ faults:
 - node: 1
   at: 309 ms
   kind: freeze
-  lasts: 514.116 ms
+  duration: 514.116 ms
 - node: 2
   at: 785 ms
   kind: power_loss

@@ -15,9 +15,9 @@ sessions:
     side: 5
   method: hybrid
   client:
-    listens_at: 1
-    returns_after: 10 ms
-    sends_to: 2
+    subscriber_node: 1
+    reconnects_after: 10 ms
+    sender_node: 2
   costs:
     starts_at: 1 ms
     every: 40 ms
@@ -25,7 +25,7 @@ sessions:
     costs: 1
     entries: 0
     magnitude: 0.1
-    unnamed_every: 1
+    unkeyed_every: 1
 faults:
 - node: 2
   at: 1.098 s

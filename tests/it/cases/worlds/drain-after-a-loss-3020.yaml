@@ -16,9 +16,9 @@ sessions:
     side: 5
   method: hybrid
   client:
-    listens_at: 1
-    returns_after: 10 ms
-    sends_to: 2
+    subscriber_node: 1
+    reconnects_after: 10 ms
+    sender_node: 2
   costs:
     starts_at: 1 ms
     every: 40 ms
@@ -26,7 +26,7 @@ sessions:
     costs: 1
     entries: 0
     magnitude: 0.1
-    unnamed_every: 1
+    unkeyed_every: 1
 - name: dominant
   node: 1
   system:
@@ -35,9 +35,9 @@ sessions:
     nonzeros: 120
   method: hybrid
   client:
-    balanced: true
+    load_balanced: true
     opens_at: 2 ms
-    returns_after: 20 ms
+    reconnects_after: 20 ms
   costs:
     starts_at: 3 ms
     every: 50 ms
@@ -45,7 +45,7 @@ sessions:
     costs: 1
     entries: 0
     magnitude: 0.1
-    unnamed_every: 2
+    unkeyed_every: 2
 - name: wind
   node: 2
   system:
@@ -55,8 +55,8 @@ sessions:
   method: hybrid
   client:
     pause: 30 ms
-    returns_after: 5 ms
-    sends_to: 0
+    reconnects_after: 5 ms
+    sender_node: 0
   costs:
     starts_at: 5 ms
     every: 200 ms
@@ -69,17 +69,17 @@ faults:
 - node: 1
   at: 706 ms
   kind: restart
-  lasts: 879.823 ms
+  duration: 879.823 ms
 - node: 1
   at: 762 ms
   kind: store_loses_all
 - node: 2
   at: 1.007 s
   kind: slow_link
-  lasts: 71 ms
+  duration: 71 ms
 - node: 3
   at: 1.045 s
   kind: store_loses_latest
 - at: 1.066 s
   kind: restart
-  lasts: 276.2 ms
+  duration: 276.2 ms

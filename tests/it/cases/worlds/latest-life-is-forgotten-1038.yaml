@@ -17,9 +17,9 @@ sessions:
     nonzeros: 120
   method: hybrid
   client:
-    balanced: true
+    load_balanced: true
     opens_at: 2 ms
-    returns_after: 20 ms
+    reconnects_after: 20 ms
   costs:
     starts_at: 3 ms
     every: 50 ms
@@ -27,20 +27,20 @@ sessions:
     costs: 1
     entries: 0
     magnitude: 0.1
-    unnamed_every: 2
+    unkeyed_every: 2
 faults:
 - node: 1
   at: 79 ms
   kind: one_way_cut
   peer: 0
-  lasts: 591.146 ms
+  duration: 591.146 ms
 - node: 1
   at: 567 ms
   kind: freeze
-  lasts: 613.954 ms
+  duration: 613.954 ms
 - at: 897 ms
   kind: crash
-  lasts: 373.82 ms
+  duration: 373.82 ms
 - node: 2
   at: 1.132 s
   kind: store_loses_all

@@ -19,8 +19,8 @@ sessions:
   method: hybrid
   client:
     pause: 30 ms
-    returns_after: 5 ms
-    sends_to: 0
+    reconnects_after: 5 ms
+    sender_node: 0
   costs:
     starts_at: 5 ms
     every: 200 ms
@@ -33,11 +33,11 @@ faults:
 - node: 1
   at: 701 ms
   kind: cut
-  lasts: 612.732 ms
+  duration: 612.732 ms
 - node: 2
   at: 704.9 ms
   kind: store_down
-  lasts: 395.702 ms
+  duration: 395.702 ms
 - node: 1
   at: 756 ms
   kind: store_loses_all

@@ -14,7 +14,7 @@ sessions:
     side: 8
   method: hybrid
   client:
-    returns_after: 5 ms
+    reconnects_after: 5 ms
   costs:
     starts_at: 1 ms
     every: 2 ms
@@ -22,7 +22,7 @@ sessions:
     costs: 1
     entries: 0
     magnitude: 0.1
-    drawn: true
+    randomized: true
 - name: dominant
   system:
     kind: diagonally_dominant
@@ -31,7 +31,7 @@ sessions:
   method: hybrid
   client:
     opens_at: 2 ms
-    returns_after: 20 ms
+    reconnects_after: 20 ms
   costs:
     starts_at: 3 ms
     every: 5 ms
@@ -39,7 +39,7 @@ sessions:
     costs: 1
     entries: 0
     magnitude: 0.1
-    drawn: true
+    randomized: true
 - name: wind
   system:
     kind: convection_diffusion
@@ -47,7 +47,7 @@ sessions:
     peclet: 10.0
   method: hybrid
   client:
-    returns_after: 1 ms
+    reconnects_after: 1 ms
   costs:
     starts_at: 5 ms
     every: 1 ms
@@ -55,14 +55,14 @@ sessions:
     costs: 1
     entries: 0
     magnitude: 0.1
-    drawn: true
+    randomized: true
 faults:
 - at: 13 ms
   kind: slow_link
-  lasts: 300 us
+  duration: 300 us
 - at: 31 ms
   kind: store_down
-  lasts: 49.416 ms
+  duration: 49.416 ms
 - at: 60 ms
   kind: torn_record
 - at: 98 ms

@@ -14,7 +14,7 @@ sessions:
     side: 6
   method: hybrid
   client:
-    returns_after: 5 ms
+    reconnects_after: 5 ms
   costs:
     starts_at: 1 ms
     every: 20 ms
@@ -25,9 +25,9 @@ sessions:
 faults:
 - at: 128 ms
   kind: store_down
-  lasts: 515.769 ms
+  duration: 515.769 ms
 - at: 663 ms
   kind: store_loses_all
 - at: 702 ms
   kind: store_down
-  lasts: 513.468 ms
+  duration: 513.468 ms

@@ -2,9 +2,9 @@
 //!
 //! | credential | answer |
 //! |---|---|
-//! | none | 401 `no-credentials` |
+//! | none | 401 `authentication-required` |
 //! | malformed, unknown, expired, not yet valid, for somebody else, by somebody else, forged | 401 `invalid-credentials` |
-//! | one without the right that the operation needs | 403 `insufficient-rights` |
+//! | one without the right that the operation needs | 403 `insufficient-permissions` |
 //! | another tenant's | 404 `unknown-session` where a session is named, else it is served |
 //! | one with the right | it is served |
 //!
@@ -81,7 +81,7 @@ impl Operation {
             let (head, _) = upgrade(guarded.server.address, path, &header.unwrap_or_default());
             let code = match head.contains("www-authenticate: Bearer") {
                 true if head.contains("error=\"invalid_token\"") => "invalid-credentials",
-                true => "no-credentials",
+                true => "authentication-required",
                 false => "",
             };
             return (head[9..12].parse().unwrap(), code.to_owned());
@@ -135,13 +135,13 @@ fn every_operation_answers_every_credential_as_the_table_says() {
     let keys: Vec<&Key> = [&owner].into_iter().chain(&grid).chain(&heat).collect();
     let issuer = &provider.issuer;
     let rest = format!(
-        "issuers: [{{issuer: \"{issuer}\", audience: weir, tenant: grid, may: [read, change, solve, metrics]}}]\n{UNLIMITED}"
+        "issuers: [{{issuer: \"{issuer}\", audience: weir, tenant: grid, permissions: [read, change, solve, metrics]}}]\n{UNLIMITED}"
     );
     let guarded = Guarded::start(&keys, &rest);
     let token = provider
         .token(&TokenRequest { algorithm: Some(Algorithm::Rs256), ..TokenRequest::default() });
     let refused: Vec<(&str, Option<String>, &str)> = [
-        ("nothing", None, "no-credentials"),
+        ("nothing", None, "authentication-required"),
         ("another scheme", Some("Basic YTpi".to_owned()), "invalid-credentials"),
         ("no key", Some("Bearer ".to_owned()), "invalid-credentials"),
         ("two keys", Some(format!("Bearer {} {}", owner.key, owner.key)), "invalid-credentials"),
@@ -185,7 +185,7 @@ fn every_operation_answers_every_credential_as_the_table_says() {
             keys[rights.iter().position(|it| *it == right).unwrap()].header()
         };
         if needed != "any" {
-            check("another right", Some(&with(&grid, another)), (403, "insufficient-rights"));
+            check("another right", Some(&with(&grid, another)), (403, "insufficient-permissions"));
         }
         let other = if operation.names_session() { (404, "unknown-session") } else { (200, "") };
         check("another tenant's key", Some(&with(&heat, right)), other);
@@ -212,7 +212,7 @@ fn every_message_over_a_socket_answers_every_caller_as_the_table_says() {
     costs["delta_costs"] = json!({ "indices": [3], "values": [0.5] });
     let report =
         json!({ "type": "cost_report", "session_id": session, "node_id": "a", "withdraw": true });
-    const LACKS: &str = "insufficient-rights";
+    const LACKS: &str = "insufficient-permissions";
     const UNKNOWN: &str = "unknown-session";
     // Who is not there for a caller cannot be told from who is nowhere.
     for (message, of_read, of_change, of_other) in [

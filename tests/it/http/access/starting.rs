@@ -19,7 +19,7 @@ fn beyond_this_machine_a_server_starts_only_if_it_is_said_who_may_use_it() {
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
     for (arguments, key, said) in [
-        (&[][..], None, "weir key --name me --may operate --add access.yaml"),
+        (&[][..], None, "weir key --name me --permissions admin --add access.yaml"),
         (&[], Some("secret"), "WEIR_KEY has fewer than 20 characters"),
         (&["--access", "nowhere.yaml"], None, "nowhere.yaml does not say who may use the server"),
     ] {
@@ -28,7 +28,7 @@ fn beyond_this_machine_a_server_starts_only_if_it_is_said_who_may_use_it() {
         assert!(complaint.contains(said), "{complaint}");
     }
     let anywhere = "0.0.0.0:0".parse().unwrap();
-    let open = Process::start_at(anywhere, &["--store", "none", "--open"]);
+    let open = Process::start_at(anywhere, &["--store", "none", "--no-auth"]);
     let here = ([127, 0, 0, 1], open.address.port()).into();
     assert_eq!(request(here, "GET /api/v1/status", &[], b"").status, 200);
 }

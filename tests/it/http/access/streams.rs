@@ -169,7 +169,7 @@ fn so_many_streams_are_served_at_a_time_and_their_places_come_back() {
 
 #[test]
 fn requests_are_counted_and_told_and_an_operator_is_not_limited() {
-    let [anna, other, root] = [("anna", "read, change"), ("other", "read"), ("root", "operate")]
+    let [anna, other, root] = [("anna", "read, change"), ("other", "read"), ("root", "admin")]
         .map(|(name, may)| Key::new(name, "grid", may));
     let rest = "limits: {user: {requests: 5/1h}, address: {requests: 8/1h}}";
     let guarded = Guarded::start(&[&anna, &other, &root], rest);

@@ -11,8 +11,8 @@ use crate::http::openid_provider::{
 fn guarded(provider: &OpenIdProvider) -> Guarded {
     let (issuer, introspection) = (&provider.issuer, provider.introspection());
     let rest = format!(
-        "issuers: [{{issuer: \"{issuer}\", audience: weir, tenant_claim: tenant, may: [read, solve]}}]
-introspection: {{url: \"{introspection}\", client_id: weir, client_secret: secret, tenant: grid, may: [read]}}
+        "issuers: [{{issuer: \"{issuer}\", audience: weir, tenant_claim: tenant, permissions: [read, solve]}}]
+introspection: {{url: \"{introspection}\", client_id: weir, client_secret: secret, tenant: grid, permissions: [read]}}
 {UNLIMITED}"
     );
     Guarded::start(&[&Key::new("anna", "grid", "solve")], &rest)
@@ -86,11 +86,11 @@ fn rights_and_tenants_are_those_that_a_token_names() {
         (format!("GET /api/v1/sessions/{session}"), format!("DELETE /api/v1/sessions/{session}"));
     assert_eq!(ask(read.clone(), Some("heat"), None), "unknown-session");
     assert_eq!(ask(read.clone(), None, None), "invalid-credentials");
-    assert_eq!(ask(end.clone(), Some("grid"), Some("weir:read")), "insufficient-rights");
-    assert_eq!(ask(read.clone(), Some("grid"), Some("weir:read weir:operate")), "");
+    assert_eq!(ask(end.clone(), Some("grid"), Some("weir:read")), "insufficient-permissions");
+    assert_eq!(ask(read.clone(), Some("grid"), Some("weir:read weir:admin")), "");
     // The file does not give it, whatever the token says.
     let costs = format!("POST /api/v1/sessions/{session}/costs");
-    assert_eq!(ask(costs, Some("grid"), Some("weir:change")), "insufficient-rights");
+    assert_eq!(ask(costs, Some("grid"), Some("weir:change")), "insufficient-permissions");
     assert_eq!(ask(end, Some("grid"), None), "");
 }
 

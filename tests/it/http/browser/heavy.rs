@@ -49,7 +49,8 @@ fn the_start_page_does_what_a_key_or_a_link_allows_and_outlasts_its_key() {
     let file = file.to_str().unwrap();
     let key = |name: &str, may: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-        let made = command.args(["key", "--name", name, "--may", may, "--add", file]).output();
+        let made =
+            command.args(["key", "--name", name, "--permissions", may, "--add", file]).output();
         String::from_utf8(made.unwrap().stdout).unwrap().trim().to_owned()
     };
     let rights = [("first", "solve,change"), ("next", "solve,change"), ("reader", "read")];

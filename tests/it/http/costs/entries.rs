@@ -46,7 +46,7 @@ fn entries_count_the_changes_that_were_accepted_before_they_were_asked_for() {
     let first = ask(server.address, &session, json!({"entries": asked, "accuracy": 1e-6}));
     judge.check_entries(&first, &asked, 1e-6);
     assert_eq!((&first["session_id"], &first["system_version"]), (&json!(session), &json!(0)));
-    assert_eq!((&first["unknowns"], &first["set_up"]), (&json!(200), &Value::Null));
+    assert_eq!((&first["unknowns"], &first["setup"]), (&json!(200), &Value::Null));
     // New nonzeros and costs, asked for at once: nobody waits until they are worked in.
     for version in 1..=20 {
         let (row, col, value) = (7 * version % 200, 11 * version % 200, 0.01 * version as f64);
@@ -78,7 +78,7 @@ fn sessions_that_cannot_be_asked_say_why() {
     let created = post_json(server.address, "/api/v1/sessions", &system).json();
     let solved = created["session_id"].as_str().unwrap();
     let document = refused(&server, path, &body(solved), 409, "not-live");
-    assert!(document["way_out"].is_string(), "{document}");
+    assert!(document["hint"].is_string(), "{document}");
     let both = json!({"session_id": session, "matrix": [[1]], "vector": [1], "entries": [0]});
     let document = refused(&server, path, &both.to_string(), 422, "invalid-request");
     assert_eq!(pointers(&document), ["/matrix", "/vector"]);
@@ -95,7 +95,7 @@ fn a_bound_that_is_not_reached_is_told_as_far_as_it_is() {
     let members = json!({
         "entries": [3],
         "accuracy": {"absolute": 1e-30},
-        "touched_entries_max": 1_000,
+        "max_touched_entries": 1_000,
     });
     let answer = ask(server.address, &session, members);
     let entry = &answer["entries"][0];

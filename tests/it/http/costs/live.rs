@@ -138,7 +138,7 @@ fn the_plans_update_counts_from_the_version_that_it_is_told() {
     // What it says of the old value is not true any more.
     let document = refused(&server, "/api/v1/swarm/costs", &update, 409, "stale-costs");
     assert_eq!(pointers(&document), ["/matrix_updates/0/old_value"]);
-    assert_eq!(document["errors"][0]["held"], 1.51);
+    assert_eq!(document["errors"][0]["current"], 1.51);
     assert_eq!(settled(&server, session, 1), x);
 }
 
@@ -176,7 +176,7 @@ fn changed_systems_have_the_solutions_that_elimination_finds() {
     let results = answer["results"].as_array().unwrap();
     let statuses: Vec<&str> =
         results.iter().map(|result| result["status"].as_str().unwrap()).collect();
-    assert_eq!(statuses, ["accepted", "refused", "accepted", "duplicate"]);
+    assert_eq!(statuses, ["accepted", "rejected", "accepted", "duplicate"]);
     assert_eq!(results[1]["problem"]["type"], "/problems/invalid-costs");
     assert_eq!(pointers(&results[1]["problem"]), ["/1/matrix_updates/0/row"]);
     assert_eq!(results[3]["system_version"], results[2]["system_version"]);
@@ -198,7 +198,7 @@ fn an_update_of_which_one_edit_is_wrong_is_not_applied_at_all() {
         "matrix_updates": [{"row": 2, "col": 2, "old_value": held + 1.0, "new_value": 0}],
     });
     let document = refused(&server, &path, &stale.to_string(), 409, "stale-costs");
-    assert_eq!(document["errors"][0]["held"], held);
+    assert_eq!(document["errors"][0]["current"], held);
     let outside = json!({
         "delta_costs": {"indices": [0, order], "values": [5, 5]},
         "rhs_updates": [{"index": 0, "new_value": 1}, {"index": 99, "new_value": 1}],
@@ -262,7 +262,7 @@ fn other_changes_under_a_name_that_has_counted_are_a_conflict() {
     {
         accept(&server, &session, &serde_json::from_str(&named(name, 1.0)).unwrap());
         let path = costs_path(&session);
-        let document = refused(&server, &path, &named(name, 2.0), 409, "update-name-taken");
+        let document = refused(&server, &path, &named(name, 2.0), 409, "idempotency-conflict");
         assert_eq!(pointers(&document), [pointer]);
     }
     judge.rhs[4] += 2.0;
@@ -286,13 +286,13 @@ fn a_named_update_counts_once_however_many_others_came_between() {
         ) + "\n"
     };
     let body: String = (0..OTHERS).map(line).collect();
-    let post = format!("POST {}?acknowledge=refused", costs_path(&session));
+    let post = format!("POST {}?acknowledge=rejected", costs_path(&session));
     let lines = [("content-type", "application/x-ndjson")];
     let answers: Vec<Value> =
         request(server.address, &post, &lines, body.as_bytes()).frames().collect();
     assert_eq!(
         answers,
-        [json!({"type": "end", "accepted": OTHERS, "duplicates": 0, "refused": 0})]
+        [json!({"type": "end", "accepted": OTHERS, "duplicates": 0, "rejected": 0})]
     );
 
     let path = costs_path(&session);
@@ -316,7 +316,7 @@ fn sessions_that_are_not_live_or_not_any_more_say_so() {
     let created = post_json(server.address, "/api/v1/sessions", &system).json();
     let path = costs_path(created["session_id"].as_str().unwrap());
     let document = refused(&server, &path, update, 409, "not-live");
-    assert!(document["way_out"].is_string(), "{document}");
+    assert!(document["hint"].is_string(), "{document}");
     let lines = [("content-type", "application/x-ndjson")];
     let answer = request(server.address, &format!("POST {path}"), &lines, update.as_bytes());
     assert_eq!(answer.status, 409);

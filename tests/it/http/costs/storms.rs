@@ -86,7 +86,7 @@ fn ten_thousand_lines_of_curl_are_acknowledged_in_their_order() {
         assert_eq!(answer["status"], "accepted", "{answer}");
         assert_eq!(answer["system_version"], number, "{answer}");
     }
-    let end = json!({"type": "end", "accepted": 10_000, "duplicates": 0, "refused": 0});
+    let end = json!({"type": "end", "accepted": 10_000, "duplicates": 0, "rejected": 0});
     assert_eq!(answers.last().unwrap(), &end);
     judge.check(&server, &session, 10_000);
 }
@@ -111,16 +111,16 @@ fn lines_that_are_refused_leave_the_others_alone() {
     let answers = answer("");
     let statuses: Vec<&str> =
         answers.iter().filter_map(|answer| answer["status"].as_str()).collect();
-    assert_eq!(statuses, ["accepted", "refused", "refused", "duplicate", "accepted"]);
-    assert_eq!(answers[1]["problem"]["errors"][0]["held"], held);
+    assert_eq!(statuses, ["accepted", "rejected", "rejected", "duplicate", "accepted"]);
+    assert_eq!(answers[1]["problem"]["errors"][0]["current"], held);
     judge.rhs[3] += 1.0;
     judge.rhs[4] += 2.0;
     judge.check(&server, &session, 2);
     // A sender that does not read meanwhile hears of what was refused, and how many there were.
-    let answers = answer("?acknowledge=refused");
+    let answers = answer("?acknowledge=rejected");
     let lines: Vec<u64> = answers.iter().filter_map(|answer| answer["line"].as_u64()).collect();
     assert_eq!(lines, [2, 3]);
-    let end = json!({"type": "end", "accepted": 0, "duplicates": 3, "refused": 2});
+    let end = json!({"type": "end", "accepted": 0, "duplicates": 3, "rejected": 2});
     assert_eq!(answers.last().unwrap(), &end);
     judge.check(&server, &session, 2);
 }
@@ -194,7 +194,7 @@ fn a_sender_that_does_not_read_is_made_to_wait_and_loses_nothing() {
     writer.join().unwrap();
     assert_eq!(expected, sent, "{last}");
     let end: Value = serde_json::from_str(&last).unwrap();
-    assert_eq!((&end["accepted"], &end["refused"]), (&json!(sent), &json!(0)));
+    assert_eq!((&end["accepted"], &end["rejected"]), (&json!(sent), &json!(0)));
 }
 
 /// Writes as much as is taken within the timeout; whether that is all.
@@ -232,7 +232,7 @@ fn a_client_that_leaves_loses_nothing_that_was_acknowledged() {
     let answers: Vec<Value> =
         request(server.address, &post, &LINES, body.as_bytes()).frames().collect();
     assert!(answers[..700].iter().all(|answer| answer["status"] == "duplicate"));
-    assert_eq!(answers[2_000]["refused"], 0);
+    assert_eq!(answers[2_000]["rejected"], 0);
     judge.check(&server, &session, 2_000);
 }
 
@@ -249,7 +249,7 @@ fn a_stream_ends_with_its_session() {
     assert_eq!(deleted.status, 204);
     writing.write_all(chunk(&line(0, 1.0, 2)).as_bytes()).unwrap();
     let refused: Value = serde_json::from_str(&answers.next().unwrap()).unwrap();
-    assert_eq!((&refused["line"], &refused["status"]), (&json!(2), &json!("refused")));
+    assert_eq!((&refused["line"], &refused["status"]), (&json!(2), &json!("rejected")));
     let end: Value = serde_json::from_str(&answers.next().unwrap()).unwrap();
     assert_eq!((&end["type"], &end["accepted"]), (&json!("end"), &json!(1)));
     assert_eq!(end["problem"]["type"], refused["problem"]["type"], "{end}");

@@ -70,7 +70,7 @@ fn a_settled_state_is_verified_by_numbers_that_a_client_can_work_out() {
 
         let all = verify(server.address, &session, json!({"exhaustive": true}));
         let norm = residuals.iter().map(|r| r * r).sum::<f64>().sqrt();
-        assert!((number(&all, "residual_norm_seen") - norm).abs() < 1e-13, "{all}, {norm:e}");
+        assert!((number(&all, "residual_norm_sampled") - norm).abs() < 1e-13, "{all}, {norm:e}");
         assert_eq!((&all["rows_probed"], &all["verified"]), (&json!(400), &json!(true)));
         assert_eq!((&all["exhaustive"], &all["escalated"]), (&json!(true), &json!(false)));
         assert_eq!(all["detection"]["one_row"], 1.0);
@@ -99,7 +99,10 @@ fn a_session_can_be_checked_for_as_long_as_its_solution_can_be_read() {
         // Questions that come together are answered one after the other.
         for _ in 0..3 {
             let all = verify(server.address, &session, json!({"exhaustive": true}));
-            assert!((number(&all, "residual_norm_seen") - norm).abs() < 1e-13, "{all}, {norm:e}");
+            assert!(
+                (number(&all, "residual_norm_sampled") - norm).abs() < 1e-13,
+                "{all}, {norm:e}"
+            );
             assert_eq!(all["verified"], json!(!is_cut_short), "{all}");
             assert_eq!(all["converged"], all["verified"], "{all}");
             let drawn = verify(server.address, &session, json!({"probe_count": 1}));

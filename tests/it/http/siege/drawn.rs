@@ -170,7 +170,7 @@ impl Account {
 /// A house that is too small for all sessions.
 fn start(store: &Path) -> Process {
     let store = store.to_str().unwrap();
-    let [room, rest] = [["--max-sessions", "2"], ["--rests-after", "100ms"]];
+    let [room, rest] = [["--max-sessions", "2"], ["--evictable-after", "100ms"]];
     let keeping = ["--store", store, "--durability", "sync"];
     Process::start(&[&keeping[..], &room, &rest].concat())
 }
@@ -246,7 +246,7 @@ impl Siege {
             match answer.take().or_else(|| try_post_json(self.server.address, &path, &text)) {
                 // All places are taken, and nobody rests yet.
                 Some(answer) if answer["status"] == 503 || answer["status"] == 429 => {}
-                Some(answer) if self.disk_was_full && answer["durability"] == "not_kept" => {
+                Some(answer) if self.disk_was_full && answer["durability"] == "not_durable" => {
                     may_have_counted = true;
                 }
                 Some(answer) => break answer,
@@ -260,7 +260,7 @@ impl Siege {
                 let status = answer["status"].as_str().unwrap_or_default();
                 let is_counted = status == "accepted" || status == "duplicate" && may_have_counted;
                 assert!(is_counted, "{answer} to {text}");
-                assert_eq!(answer["durability"], "kept", "{answer}");
+                assert_eq!(answer["durability"], "durable", "{answer}");
                 (account.matrix, account.rhs) = (matrix, rhs);
             }
             Err(status) => assert_eq!(answer["status"], status, "{answer} to {text}"),

@@ -72,7 +72,7 @@ fn challenge(node: &Node, session: &str, members: Value) -> Value {
 }
 
 fn of_witnesses(answer: &Value, member: &str) -> Value {
-    let witnesses = answer["witnesses"].as_array().unwrap_or_else(|| panic!("{answer}"));
+    let witnesses = answer["validators"].as_array().unwrap_or_else(|| panic!("{answer}"));
     witnesses.iter().map(|witness| witness[member].clone()).collect()
 }
 
@@ -152,7 +152,7 @@ fn too_few_validators_certify_nothing_until_enough_are_there() {
     let session = owner.open(SYSTEM);
     let answer = challenge(&other, &session, json!({}));
     assert_eq!(
-        of_witnesses(&answer, "said"),
+        of_witnesses(&answer, "outcome"),
         json!(["confirmed", "confirmed", "unreachable", "unreachable"])
     );
     assert_eq!(
@@ -192,8 +192,8 @@ fn too_few_validators_certify_nothing_until_enough_are_there() {
     third.process.signal("-STOP");
     let answer = challenge(&owner, &session, json!({ "wait_ms": 300 }));
     assert_eq!(
-        json!([answer["certified"], of_witnesses(&answer, "said")[3]]),
-        json!([false, "silent"])
+        json!([answer["certified"], of_witnesses(&answer, "outcome")[3]]),
+        json!([false, "timed_out"])
     );
 }
 
@@ -283,7 +283,7 @@ fn after_a_hundred_thousand_updates_four_copies_are_equal_also_one_restored_and_
     account.check(&nodes[0], &session);
     // Copies that were sent again and again would be equal, too.
     for node in &nodes {
-        assert_eq!(node.get("/api/v1/health").json()["node"]["copies_fetched_total"], 1);
+        assert_eq!(node.get("/api/v1/health").json()["node"]["replicas_fetched_total"], 1);
     }
     nodes[0].kill();
     nodes[0].start_again();
@@ -293,17 +293,21 @@ fn after_a_hundred_thousand_updates_four_copies_are_equal_also_one_restored_and_
 #[test]
 fn a_witness_evicts_copies_to_stay_within_its_memory_and_says_when_one_has_no_room() {
     let (redis, folder) = (Redis::start(), Folder::of(1));
-    let node = folder.start(&redis, 0, "--max-copies 2KiB");
+    let node = folder.start(&redis, 0, "--max-replica-memory 2KiB");
     let sessions = [SYSTEM; 2].map(|system| node.open(system));
     sessions
         .iter()
         .for_each(|session| assert_eq!(node.get(&format!("{session}/certificate")).status, 200));
-    let fetched = [1, 0, 0, 1]
-        .map(|at| of_witnesses(&challenge(&node, &sessions[at], json!({})), "fetched")[0].clone());
+    let fetched = [1, 0, 0, 1].map(|at| {
+        of_witnesses(&challenge(&node, &sessions[at], json!({})), "replica_fetched")[0].clone()
+    });
     assert_eq!(fetched[1..], [true, false, true]);
     let large =
         node.open(&crate::http::systems::poisson(10, "cg", json!({ "swarm_enabled": true })));
-    assert_eq!(of_witnesses(&challenge(&node, &large, json!({})), "said"), json!(["no_room"]));
+    assert_eq!(
+        of_witnesses(&challenge(&node, &large, json!({})), "outcome"),
+        json!(["out_of_memory"])
+    );
 
     assert_eq!(node.get(&format!("{}/certificate", node.open(IDENTITY))).status, 409);
 }
@@ -349,7 +353,7 @@ fn a_system_without_a_solution_has_no_certificate_and_the_answer_says_why() {
     let node = folder.start(&redis, 0, PATIENT);
     let session = node.open(&SYSTEM.replace("[[4, 1], [1, 3]]", "[[1, 1], [1, 1]]"));
     let obstacle = eventually("it is found out", || {
-        node.get(&session).json()["obstacle"].as_str().map(str::to_owned)
+        node.get(&session).json()["unsolvable_reason"].as_str().map(str::to_owned)
     });
     let problem = get(node.address, &format!("{session}/certificate?wait_ms=0")).json();
     assert!(problem["detail"].as_str().unwrap().ends_with(&obstacle), "{problem}");
@@ -359,7 +363,7 @@ fn a_system_without_a_solution_has_no_certificate_and_the_answer_says_why() {
 #[test]
 fn a_parked_session_is_certified_again_when_it_is_back() {
     let (redis, folder) = (Redis::start(), Folder::of(1));
-    let node = folder.start(&redis, 0, "--max-sessions 1 --rests-after 100ms");
+    let node = folder.start(&redis, 0, "--max-sessions 1 --evictable-after 100ms");
     let first = node.open(SYSTEM);
     eventually("it makes room", || {
         (post_json(node.address, "/api/v1/sessions", IDENTITY).status < 300).then_some(())

@@ -121,7 +121,7 @@ impl Client<'_> {
             assert!(was_ended(), "a node that lives has not answered {update}");
             return Outcome::Unknown;
         };
-        if answer["durability"] == "kept" {
+        if answer["durability"] == "durable" {
             self.version.store(answer["system_version"].as_u64().unwrap(), SeqCst);
             let is_duplicate = answer["status"] == "duplicate";
             self.session.account.lock().unwrap().duplicates += usize::from(is_duplicate);

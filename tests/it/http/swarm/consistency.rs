@@ -68,7 +68,7 @@ fn await_owner(node: &Node, session: &str) {
 }
 
 fn await_durable(node: &Node, session: &str) {
-    let is_durable = || node.get(session).json()["durability"] == "kept";
+    let is_durable = || node.get(session).json()["durability"] == "durable";
     eventually("the session is durable", || is_durable().then_some(()));
 }
 

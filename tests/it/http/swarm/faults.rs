@@ -153,7 +153,7 @@ impl Swarm {
                 }
             }
             Fault::RedisRestart => {
-                // A node that knows of no other would go on without the Redis, and say `not_kept`.
+                // A node that knows of no other would go on without the Redis, and say `not_durable`.
                 self.nodes.iter().for_each(|node| drop(node.await_nodes(NODES)));
                 self.redis.kill();
                 if number.is_multiple_of(2) {

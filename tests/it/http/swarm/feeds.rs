@@ -27,7 +27,7 @@ fn updates_at_any_node_count_once_and_in_order_while_owners_are_killed() {
         let body = json!({"matrix": [[1, 0], [0, 1]], "vector": [0, sequence], "options": {"feeds": ["a", "b"]}});
         let session = nodes[victim].open(&body.to_string());
         eventually("it is kept", || {
-            (nodes[victim].get(&session).json()["durability"] == "kept").then_some(())
+            (nodes[victim].get(&session).json()["durability"] == "durable").then_some(())
         });
         sessions.push((session, total));
         for step in 0..30 {
@@ -50,7 +50,7 @@ fn updates_at_any_node_count_once_and_in_order_while_owners_are_killed() {
         for (session, before) in &sessions {
             assert_eq!(survivor.additions(session), total - before);
             for cursor in survivor.get(session).json()["feeds"].as_array().unwrap() {
-                assert_eq!([&cursor["refused"], &cursor["gaps"]], [0, 0]);
+                assert_eq!([&cursor["rejected"], &cursor["gaps"]], [0, 0]);
             }
         }
         nodes[victim].start_again();
@@ -75,7 +75,7 @@ fn a_listener_hears_of_an_update_at_another_node_without_asking() {
 #[test]
 fn a_parked_session_reads_on_and_tells_what_the_feed_no_longer_has() {
     let redis = Redis::start();
-    let node = Node::start(&redis, &format!("{PATIENT} --max-sessions 1 --rests-after 100ms"));
+    let node = Node::start(&redis, &format!("{PATIENT} --max-sessions 1 --evictable-after 100ms"));
     let other = node.open(IDENTITY);
     assert!(!redis.ask(&["INFO", "commandstats"]).contains("eval"), "nobody follows a feed yet");
     let body = following(json!(["prices"]));
@@ -96,7 +96,7 @@ fn a_parked_session_reads_on_and_tells_what_the_feed_no_longer_has() {
     fetch(&other);
     // More than one page.
     assert_eq!(send(&node, &vec![addition("prices", 2, None); 2_000].into())["accepted"], 2_000);
-    assert_eq!(node.get(&session).json()["state"], "parked");
+    assert_eq!(node.get(&session).json()["state"], "evicted");
     assert_eq!(fetch(&session), 4_001.0);
 
     fetch(&other);

@@ -16,14 +16,14 @@ fn grid(method: &str) -> String {
 }
 
 fn with_memory(redis: &Redis, flags: &str, memory: &str) -> Node {
-    Node::start(redis, &format!("{flags} --max-memory {memory} --rests-after 1h"))
+    Node::start(redis, &format!("{flags} --max-memory {memory} --evictable-after 1h"))
 }
 
 /// Opens a grid and changes it. Gives its path and its solution.
 fn changed_grid(node: &Node, method: &str) -> (String, Vec<f64>) {
     let session = node.open(&grid(method));
     let answer = node.served(|| node.add(&session, named(1))).json();
-    assert_eq!(answer["durability"], "kept", "{answer}");
+    assert_eq!(answer["durability"], "durable", "{answer}");
     let x = node.solution(&session);
     (session, x)
 }
@@ -71,9 +71,9 @@ fn a_session_that_fits_nowhere_says_so_and_waits_for_a_larger_node() {
     owner.drain();
     assert_eq!(frames.last().unwrap()["reason"], "memory_budget");
     let problem = get(tiny.address, &format!("{}/solution", session.0)).json();
-    assert_eq!(problem["type"], "/problems/server-memory");
+    assert_eq!(problem["type"], "/problems/insufficient-memory");
     assert!(problem["detail"].as_str().unwrap().contains("409600"), "{problem}");
-    assert!(problem["retry_after_s"].is_null() && problem["way_out"].is_string(), "{problem}");
+    assert!(problem["retry_after_s"].is_null() && problem["hint"].is_string(), "{problem}");
 
     // The refusal of one line ends no stream of lines.
     let line = |path: &str| {
@@ -107,9 +107,9 @@ fn on_a_single_server_it_comes_back_when_another_session_has_gone() {
     let (first, x) = changed_grid(&node, "direct");
     let second = node.open(&grid("direct"));
     let (waiting, staying) = eventually("one has no room", || {
-        [(&first, &second), (&second, &first)]
-            .into_iter()
-            .find(|(it, _)| node.add(it, named(1)).json()["type"] == "/problems/server-memory")
+        [(&first, &second), (&second, &first)].into_iter().find(|(it, _)| {
+            node.add(it, named(1)).json()["type"] == "/problems/insufficient-memory"
+        })
     });
     // A browser would not come again after a refusal.
     let last_event = format!("{}:1", waiting.rsplit('/').next().unwrap());

@@ -24,7 +24,8 @@ fn a_thousand_readers_that_have_stopped_cost_their_relay_no_more_than_stated() {
     let _ = disable_transparent_huge_pages(true);
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let (redis, flags) = (Redis::start(), format!("{PATIENT} --stall-limit 1h --max-streams 2000"));
+    let (redis, flags) =
+        (Redis::start(), format!("{PATIENT} --stall-timeout 1h --max-streams 2000"));
     let [owner, relay] = [&flags; 2].map(|flags| Node::start(&redis, flags));
     let options = json!({
         "tolerance": 1e-12, "max_iterations": 100_000_000u64, "update_every": 1, "damping": 0.01,
@@ -37,7 +38,7 @@ fn a_thousand_readers_that_have_stopped_cost_their_relay_no_more_than_stated() {
         (0..STREAMS).map(|_| ask(connect_narrowly(relay.address), &line)).collect();
     let readers: Vec<_> = sockets.into_iter().map(|socket| Response::of(&line, socket)).collect();
     assert!(readers.iter().all(|reader| reader.status == 200));
-    assert_eq!(relay.get(&session).json()["listeners"], STREAMS);
+    assert_eq!(relay.get(&session).json()["subscribers"], STREAMS);
 
     // All buffers are full when one more reader is served, and the link carries less than a frame for each of the others.
     loop {

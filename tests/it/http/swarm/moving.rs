@@ -108,7 +108,7 @@ fn a_node_that_stood_still_relays_to_who_has_its_session_now() {
         let [heard, deleted] = [IDENTITY; 2].map(|body| first.open(body));
         let frames = listen(&first, &heard);
         for session in [&heard, &deleted] {
-            let is_kept = || first.get(session).json()["durability"] == "kept";
+            let is_kept = || first.get(session).json()["durability"] == "durable";
             eventually("the session is kept", || is_kept().then_some(()));
         }
         first.process.signal("-STOP");
@@ -142,7 +142,7 @@ fn a_stream_ends_with_lost_when_its_session_is_nowhere_any_more() {
 }
 
 fn with_room(redis: &Redis, flags: &str, sessions: usize) -> Node {
-    Node::start(redis, &format!("{flags} --max-sessions {sessions} --rests-after 1h"))
+    Node::start(redis, &format!("{flags} --max-sessions {sessions} --evictable-after 1h"))
 }
 
 #[test]
@@ -213,11 +213,11 @@ fn a_session_that_ends_with_its_listener_outlasts_the_node_of_that_listener() {
             (owner.get(&session).json()[member] == value).then_some(())
         };
         relay.process.signal(signal);
-        eventually("the listener is gone", || has("listeners", 0.into()));
+        eventually("the listener is gone", || has("subscribers", 0.into()));
         add(&owner, &session, 1);
         drop(listen(&owner, &session));
         eventually("it ends with a listener that leaves", || {
-            has("end_reason", "listener_gone".into())
+            has("end_reason", "subscriber_disconnected".into())
         });
     }
 }

@@ -17,7 +17,7 @@ fn every_node_lists_the_others_and_names_the_owner_of_a_session() {
         assert_eq!(node.get(&session).json()["owner"], owner.name());
         assert_eq!(node.get("/api/v1/status").json()["sessions"][0]["owner"], owner.name());
         let listed = node.await_nodes(2);
-        let listed: Value = listed.iter().map(|it| json!([it["address"], it["asked"]])).collect();
+        let listed: Value = listed.iter().map(|it| json!([it["address"], it["is_self"]])).collect();
         assert_eq!(listed, json!([[node.name(), true], [peer.name(), false]]));
     }
 }
@@ -92,7 +92,7 @@ fn a_named_update_whose_answer_is_lost_is_sent_again_and_counts_once() {
     for name in [named(1), json!({"source_node": "test", "update_id": "first"})] {
         let answer = answer_after_a_break(name);
         assert_eq!(answer["status"], "duplicate", "{answer}");
-        assert_eq!(answer["durability"], "kept", "{answer}");
+        assert_eq!(answer["durability"], "durable", "{answer}");
     }
 }
 

@@ -55,7 +55,7 @@ fn reports_in_a_folder_outlast_parking_and_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let store = folder.path().to_str().unwrap();
     let mut server =
-        Process::start(&["--store", store, "--max-sessions", "1", "--rests-after", "100ms"]);
+        Process::start(&["--store", store, "--max-sessions", "1", "--evictable-after", "100ms"]);
     let mut session = Session::open(server.address, Some("sum"));
     join(server.address, "a", 1);
     join(server.address, "b", 2);
@@ -63,7 +63,7 @@ fn reports_in_a_folder_outlast_parking_and_a_restart() {
     eventually("it makes room", || {
         (post_json(server.address, "/api/v1/sessions", IDENTITY).status == 201).then_some(())
     });
-    assert_eq!(get(server.address, &session.path()).json()["state"], "parked");
+    assert_eq!(get(server.address, &session.path()).json()["state"], "evicted");
     server.kill();
     let server = Process::start(&["--store", store]);
     session.server = server.address;

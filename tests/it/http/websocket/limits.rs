@@ -137,7 +137,7 @@ fn a_client_that_shows_no_life_is_let_go() {
 
 #[test]
 fn a_client_that_takes_nothing_is_cut_off_and_holds_nobody_up() {
-    let server = TestServer::with(|_, node| node.stall_limit = Duration::from_millis(500));
+    let server = TestServer::with(|_, node| node.stall_timeout = Duration::from_millis(500));
     let mut stalled = Socket::open(server.address);
     stalled.send_json(&solve_request(&endless(20), Value::Null));
     let session = stalled.json()["session_id"].as_str().unwrap().to_owned();
@@ -155,7 +155,7 @@ fn a_client_that_takes_nothing_is_cut_off_and_holds_nobody_up() {
         }
         let status = get(server.address, &format!("/api/v1/status/{session}")).json();
         assert_eq!(status["state"], "running", "{status}");
-        is_cut = status["listeners"] == 2;
+        is_cut = status["subscribers"] == 2;
     }
     // What it finds when it reads again breaks off, at whatever byte.
     while let Some(frame) = stalled.frame() {
