@@ -34,8 +34,8 @@ impl SessionId {
     }
 
     /// The hyphenated form, written into `place`.
-    pub fn hyphenated(self, place: &mut [u8; 36]) -> &[u8] {
-        self.0.hyphenated().encode_lower(place).as_bytes()
+    pub fn hyphenated(self, buffer: &mut [u8; 36]) -> &[u8] {
+        self.0.hyphenated().encode_lower(buffer).as_bytes()
     }
 }
 
@@ -72,16 +72,16 @@ pub enum UpdateKey {
 /// Names a feed within its tenant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
-#[schemars(extend("pattern" = "^[A-Za-z0-9_.-]+$", "maxLength" = FeedName::BYTES_MAX))]
+#[schemars(extend("pattern" = "^[A-Za-z0-9_.-]+$", "maxLength" = FeedName::MAX_LEN))]
 pub struct FeedName(Arc<str>);
 
 impl FeedName {
-    pub const BYTES_MAX: usize = 64;
+    pub const MAX_LEN: usize = 64;
 
     /// None unless it has 1 to 64 ASCII letters, digits, `_`, `-` or `.`.
     pub fn new(name: &str) -> Option<Self> {
-        let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
-        (is_plain && (1..=Self::BYTES_MAX).contains(&name.len())).then(|| Self(name.into()))
+        let is_valid = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
+        (is_valid && (1..=Self::MAX_LEN).contains(&name.len())).then(|| Self(name.into()))
     }
 
     pub fn as_str(&self) -> &str {

@@ -13,8 +13,8 @@ use crate::process::Process;
 
 pub fn run(updates: u32, requests: u32) {
     // A temporary folder in memory would make syncing the validators' ledgers free.
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
-    std::env::set_current_dir(&folder).expect("the folder exists");
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
+    std::env::set_current_dir(&dir).expect("the folder exists");
     let (redis, keys) = (Process::redis(), ["1.key", "2.key", "3.key", "4.key"]);
     for key in keys {
         let mut keygen = Command::new(env!("CARGO_BIN_EXE_weir"));

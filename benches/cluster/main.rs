@@ -38,7 +38,7 @@ enum Benchmark {
 }
 
 fn main() {
-    match harness::chosen() {
+    match harness::selected_benchmark() {
         Benchmark::Relay { count } => relay::run(count),
         Benchmark::Failover { sessions } => failover::run(sessions),
         Benchmark::Certificates { updates, requests } => certificates::run(updates, requests),

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use serde_json::{Value, json};
-use weir::protocol::request_text::json_request;
+use weir::protocol::request_encoder::json_request;
 use weir_solver::advanced::LinearSystem;
-use weir_solver::advanced::draws::{below, signed};
+use weir_solver::advanced::random::{uniform_index, uniform_signed};
 use weir_solver::gallery;
 
 /// An update of one entry of `b`.
@@ -113,14 +113,14 @@ impl Client {
         count: usize,
         mut line: impl FnMut(usize) -> String,
     ) -> Vec<Instant> {
-        const CHUNK_LINES_MAX: usize = 256;
-        const PAUSE_MIN: Duration = Duration::from_micros(500);
+        const MAX_CHUNK_LINES: usize = 256;
+        const MIN_PAUSE: Duration = Duration::from_micros(500);
         let mut due = Vec::with_capacity(count);
         while due.len() < count {
             let now = Instant::now();
             let due_at = |index| rate.map_or(now, |rate| due_time(start, rate, index));
             let mut chunk = String::new();
-            let next = due.len()..count.min(due.len() + CHUNK_LINES_MAX);
+            let next = due.len()..count.min(due.len() + MAX_CHUNK_LINES);
             for index in next.take_while(|&index| due_at(index) <= now) {
                 chunk += &line(index);
                 due.push(due_at(index));
@@ -129,7 +129,7 @@ impl Client {
                 self.write(format!("{:x}\r\n{chunk}\r\n", chunk.len()).as_bytes());
             }
             if due_at(due.len()) > now {
-                std::thread::sleep((due_at(due.len()) - now).max(PAUSE_MIN));
+                std::thread::sleep((due_at(due.len()) - now).max(MIN_PAUSE));
             }
         }
         self.write(b"0\r\n\r\n");
@@ -215,7 +215,8 @@ pub fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String + use<
     let (order, size) = (system.order(), 1e-4 * rhs_max(system));
     let mut rng = ChaCha8Rng::seed_from_u64(7);
     move |index| {
-        let (row, value) = (below(&mut rng, order), size.copysign(signed(&mut rng)));
+        let (row, value) =
+            (uniform_index(&mut rng, order), size.copysign(uniform_signed(&mut rng)));
         let (delta, sequence) = (format!(r#"{{"indices":[{row}],"values":[{value}]}}"#), index + 1);
         format!(
             r#"{{"type":"cost_update","delta_costs":{delta},"source_node":"s{source}","sequence":{sequence}}}"#

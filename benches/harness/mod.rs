@@ -25,7 +25,7 @@ struct Arguments<B: Subcommand> {
 }
 
 /// Returns the benchmark named on the command line. Without a name, lists the benchmarks and exits.
-pub fn chosen<B: Subcommand>() -> B {
+pub fn selected_benchmark<B: Subcommand>() -> B {
     Arguments::parse().benchmark.unwrap_or_else(|| {
         Arguments::<B>::command().print_help().expect("standard output is open");
         std::process::exit(0)

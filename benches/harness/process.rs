@@ -49,11 +49,11 @@ impl Process {
     /// Returns the CPU time of the running threads so far.
     pub fn cpu_time(&self) -> Duration {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
-        let of_task = |task: std::io::Result<std::fs::DirEntry>| {
+        let task_time = |task: std::io::Result<std::fs::DirEntry>| {
             let stat = std::fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
             stat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
         };
-        tasks.expect("the process runs").filter_map(of_task).sum()
+        tasks.expect("the process runs").filter_map(task_time).sum()
     }
 
     /// Returns the CPU time that this server uses during `work`, and the result of `work`.

@@ -4,15 +4,15 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{EngineName, LinearSystem, Mode, SolverExt};
+use weir_solver::advanced::{LinearSystem, Mode, SolverExt, Strategy};
 use weir_solver::{Options, Solver, Update, solve};
 
-use crate::changes::Changes;
+use crate::generator::UpdateGenerator;
 
 /// Keeps a changing system solved.
-pub trait Follower {
+pub trait UpdateSolver {
     /// Solves `current`, which `update` has produced. Returns the planner's last strategy, if there was one.
-    fn follow(&mut self, update: &Update, current: &Changes) -> Option<&'static str>;
+    fn solve_update(&mut self, update: &Update, current: &UpdateGenerator) -> Option<&'static str>;
 
     fn x(&mut self) -> Vec<f64>;
 }
@@ -25,22 +25,22 @@ pub struct Incremental {
 
 impl Incremental {
     pub fn new(system: &LinearSystem, options: &Options) -> Self {
-        Self::prepared(system, options, |_| {})
+        Self::with_config(system, options, |_| {})
     }
 
     /// Also computes the error bound after each update.
-    pub fn bounded(system: &LinearSystem, options: &Options) -> Self {
+    pub fn with_error_bound(system: &LinearSystem, options: &Options) -> Self {
         Self { reads_bound: true, ..Self::new(system, options) }
     }
 
     /// Gives the planner a real clock.
-    pub fn clocked(system: &LinearSystem, options: &Options) -> Self {
+    pub fn with_real_clock(system: &LinearSystem, options: &Options) -> Self {
         let start = Instant::now();
-        Self::prepared(system, options, |solver| solver.set_clock(move || start.elapsed()))
+        Self::with_config(system, options, |solver| solver.set_clock(move || start.elapsed()))
     }
 
     /// Does the first solve and the one-time handover to updates, so that neither is timed.
-    fn prepared(
+    fn with_config(
         system: &LinearSystem,
         options: &Options,
         configure: impl FnOnce(&mut Solver),
@@ -55,16 +55,16 @@ impl Incremental {
     }
 }
 
-impl Follower for Incremental {
-    fn follow(&mut self, update: &Update, _: &Changes) -> Option<&'static str> {
+impl UpdateSolver for Incremental {
+    fn solve_update(&mut self, update: &Update, _: &UpdateGenerator) -> Option<&'static str> {
         self.solver.apply(update).expect("a valid update");
         self.solver.settle().expect("solvable");
         if self.reads_bound {
             black_box(self.solver.error_bound());
         }
-        let drain = self.solver.take_drain();
+        let drain = self.solver.take_work_stats();
         // Work without a strategy is a solve of the whole system, for `x` or for a correction to it.
-        drain.engine.map(EngineName::as_str).or((!drain.took.is_zero()).then_some("full solve"))
+        drain.strategy.map(Strategy::as_str).or((!drain.elapsed.is_zero()).then_some("full solve"))
     }
 
     fn x(&mut self) -> Vec<f64> {
@@ -91,12 +91,12 @@ impl Restart {
     }
 }
 
-impl Follower for Restart {
-    fn follow(&mut self, _: &Update, current: &Changes) -> Option<&'static str> {
+impl UpdateSolver for Restart {
+    fn solve_update(&mut self, _: &Update, current: &UpdateGenerator) -> Option<&'static str> {
         let system = LinearSystem::new(current.a.clone(), current.b.clone()).expect("valid");
-        let analysis = Analysis::of(&system);
+        let analysis = Analysis::new(&system);
         let guess = self.is_warm.then(|| std::mem::take(&mut self.x));
-        let solver = Solver::open(system, analysis, guess, Options::default(), Mode::Once);
+        let solver = Solver::with_analysis(system, analysis, guess, Options::default(), Mode::Once);
         let mut solver = solver.expect("a valid system");
         solver.settle().expect("solvable");
         self.x = solver.x();

@@ -9,8 +9,8 @@ use faer::{Conj, MatMut, Par, Side};
 use weir_solver::advanced::Rows;
 use weir_solver::{CsrMatrix, Update};
 
-use crate::changes::Changes;
-use crate::contenders::Follower;
+use crate::contenders::UpdateSolver;
+use crate::generator::UpdateGenerator;
 
 pub struct Ldlt {
     symbolic: SymbolicCholesky<u32>,
@@ -48,8 +48,8 @@ impl Ldlt {
     }
 }
 
-impl Follower for Ldlt {
-    fn follow(&mut self, update: &Update, current: &Changes) -> Option<&'static str> {
+impl UpdateSolver for Ldlt {
+    fn solve_update(&mut self, update: &Update, current: &UpdateGenerator) -> Option<&'static str> {
         if !update.entries().is_empty() {
             self.factorize(&current.a);
         }
@@ -70,6 +70,6 @@ impl Follower for Ldlt {
 
 /// The rows of a symmetric matrix are also its columns.
 fn pattern(a: &CsrMatrix) -> SymbolicSparseColMatRef<'_, u32> {
-    let rows = Rows::of(a);
+    let rows = Rows::from_matrix(a);
     SymbolicSparseColMatRef::new_checked(a.rows(), a.cols(), rows.pointers, None, rows.indices)
 }

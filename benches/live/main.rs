@@ -4,17 +4,17 @@
 #[path = "../harness/mod.rs"]
 mod harness;
 
-mod changes;
 mod contenders;
+mod generator;
 mod ldlt;
 mod peers;
 mod rounds;
 
-use changes::Target;
 use contenders::{Incremental, Restart};
+use generator::Target;
 use harness::systems::System;
 use ldlt::Ldlt;
-use rounds::{Load, compare};
+use rounds::{Workload, compare};
 
 /// Benchmarks of a Solver under updates
 #[derive(clap::Subcommand)]
@@ -24,62 +24,70 @@ enum Benchmark {
         #[arg(default_values = ["a", "e", "p", "q"])]
         systems: Vec<System>,
         #[command(flatten)]
-        load: Load,
+        workload: Workload,
     },
     /// The planner's default time model against a real clock
     Planner {
         #[arg(default_values = ["a", "e", "p", "q"])]
         systems: Vec<System>,
         #[command(flatten)]
-        load: Load,
+        workload: Workload,
     },
     /// Updates of symmetric systems against faer's LDLᵀ factorization
     Faer {
         #[arg(default_values = ["e", "q"])]
         systems: Vec<System>,
         #[command(flatten)]
-        load: Load,
+        workload: Workload,
     },
     /// Updates of b against PETSc, SciPy, Eigen, pyamg and PARDISO
     Peers {
         #[arg(default_values = ["a", "e", "p", "q"])]
         systems: Vec<System>,
         #[command(flatten)]
-        load: Load,
+        workload: Workload,
     },
     /// Single updates of the European grid against CHOLMOD and KLU
     Suitesparse,
 }
 
 fn main() {
-    harness::single_threaded(|| match harness::chosen() {
-        Benchmark::Updates { systems, load } => {
-            compare(&systems, [Target::Rhs, Target::Matrix], &load, |system, options| {
+    harness::single_threaded(|| match harness::selected_benchmark() {
+        Benchmark::Updates { systems, workload } => {
+            compare(&systems, [Target::Rhs, Target::Matrix], &workload, |system, options| {
                 vec![
                     ("Solver", Box::new(Incremental::new(system, options))),
-                    ("Solver with error bound", Box::new(Incremental::bounded(system, options))),
+                    (
+                        "Solver with error bound",
+                        Box::new(Incremental::with_error_bound(system, options)),
+                    ),
                     ("warm restart", Box::new(Restart::warm(system))),
                     ("solve from scratch", Box::new(Restart::cold())),
                 ]
             });
         }
-        Benchmark::Planner { systems, load } => {
-            compare(&systems, [Target::Rhs, Target::Matrix], &load, |system, options| {
+        Benchmark::Planner { systems, workload } => {
+            compare(&systems, [Target::Rhs, Target::Matrix], &workload, |system, options| {
                 vec![
-                    ("real clock", Box::new(Incremental::clocked(system, options))),
+                    ("real clock", Box::new(Incremental::with_real_clock(system, options))),
                     ("default model", Box::new(Incremental::new(system, options))),
                 ]
             });
         }
-        Benchmark::Faer { systems, load } => {
-            compare(&systems, [Target::Rhs, Target::SymmetricMatrix], &load, |system, options| {
-                vec![
-                    ("Solver", Box::new(Incremental::new(system, options))),
-                    ("faer LDLᵀ", Box::new(Ldlt::new(system.matrix()))),
-                ]
-            });
+        Benchmark::Faer { systems, workload } => {
+            compare(
+                &systems,
+                [Target::Rhs, Target::SymmetricMatrix],
+                &workload,
+                |system, options| {
+                    vec![
+                        ("Solver", Box::new(Incremental::new(system, options))),
+                        ("faer LDLᵀ", Box::new(Ldlt::new(system.matrix()))),
+                    ]
+                },
+            );
         }
-        Benchmark::Peers { systems, load } => peers::iterative(&systems, &load),
+        Benchmark::Peers { systems, workload } => peers::iterative(&systems, &workload),
         Benchmark::Suitesparse => peers::suitesparse(),
     });
 }

@@ -12,11 +12,11 @@ use serde_json::Value;
 use weir_solver::Options;
 use weir_solver::advanced::LinearSystem;
 
-use crate::changes::{Changes, Target};
 use crate::contenders::Incremental;
+use crate::generator::{Target, UpdateGenerator};
 use crate::harness::print_comparison;
 use crate::harness::systems::System;
-use crate::rounds::{self, Followers, Load, UPDATES_MAX};
+use crate::rounds::{self, MAX_UPDATES, Solvers, Workload};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -37,17 +37,19 @@ fn alternatives(system: System) -> &'static [&'static str] {
 }
 
 /// Compares updates of `b` with libraries that reuse their setup and start from the previous `x`.
-pub fn iterative(systems: &[System], load: &Load) {
+pub fn iterative(systems: &[System], workload: &Workload) {
     let programs = Programs::install();
     for &name in systems {
         let system = name.build();
         let system_file = write_system(name, &system).expect("target/peers is writable");
-        for &edits in &load.edits {
+        for &edits in &workload.edits {
             let updates_file = write_updates(&system, edits).expect("target/peers is writable");
-            let ours = our_time(&system, (Target::Rhs, edits), load.seconds, &load.options());
+            let ours =
+                our_time(&system, (Target::Rhs, edits), workload.seconds, &workload.options());
             let mut times = vec![ours];
             for peer in alternatives(name) {
-                match programs.follow(peer, &system_file, load.seconds, &updates_file) {
+                match programs.time_per_update(peer, &system_file, workload.seconds, &updates_file)
+                {
                     Ok(time) => times.push((peer.to_string(), time)),
                     Err(reason) => eprintln!("{peer} is left out: {reason}"),
                 }
@@ -62,7 +64,7 @@ pub fn suitesparse() {
     let system = System::E.build();
     let file = write_system(System::E, &system).expect("target/peers is writable");
     let command = Programs::install().command("factors");
-    let report = command.and_then(|mut command| report_of(command.arg(file).arg("20000")));
+    let report = command.and_then(|mut command| run_for_report(command.arg(file).arg("20000")));
     let report = report.unwrap_or_else(|reason| panic!("factors.c did not run: {reason}"));
     let options = Options { update_tolerance: 0.0, ..Options::default() };
     for (target, operations) in [
@@ -84,8 +86,8 @@ fn our_time(
     seconds: f64,
     options: &Options,
 ) -> (String, Duration) {
-    let followers: Followers = vec![("Solver", Box::new(Incremental::new(system, options)))];
-    ("Solver".to_owned(), rounds::run(system, updates, seconds, followers)[0].steady_mean())
+    let solvers: Solvers = vec![("Solver", Box::new(Incremental::new(system, options)))];
+    ("Solver".to_owned(), rounds::run(system, updates, seconds, solvers)[0].steady_mean())
 }
 
 /// The output of `install.sh`: a name and a path on each line.
@@ -108,7 +110,7 @@ impl Programs {
     }
 
     /// Returns the mean CPU time of `peer` per update.
-    fn follow(
+    fn time_per_update(
         &self,
         peer: &str,
         system: &Path,
@@ -122,7 +124,7 @@ impl Programs {
         if peer != "eigen" {
             command.arg(format!("{ROOT}/benches/peers/keep_solved.py")).args(peer.split(' '));
         }
-        let report = report_of(command.arg(system).arg(seconds.to_string()).arg(updates))?;
+        let report = run_for_report(command.arg(system).arg(seconds.to_string()).arg(updates))?;
         let times = report["kept"][0]["seconds"].as_array().ok_or("no times were reported")?;
         let total: f64 = times.iter().filter_map(Value::as_f64).sum();
         Ok(Duration::from_secs_f64(total / times.len() as f64))
@@ -130,7 +132,7 @@ impl Programs {
 }
 
 /// Runs `command`, and returns its last line of output as JSON, or else its last error line.
-fn report_of(command: &mut Command) -> Result<Value, String> {
+fn run_for_report(command: &mut Command) -> Result<Value, String> {
     let output = command.output().map_err(|error| error.to_string())?;
     let last = |bytes| String::from_utf8_lossy(bytes).lines().last().unwrap_or("").to_owned();
     serde_json::from_str(&last(&output.stdout)).map_err(|_| last(&output.stderr))
@@ -148,13 +150,13 @@ fn write_system(name: System, system: &LinearSystem) -> io::Result<PathBuf> {
 
 /// Writes the updates that [`rounds::run`] gives to the solver, up to about a million edits.
 fn write_updates(system: &LinearSystem, edits: usize) -> io::Result<PathBuf> {
-    let count = (1_000_000 / edits).clamp(8, UPDATES_MAX);
-    let mut changes = Changes::new(system, Target::Rhs, edits);
+    let count = (1_000_000 / edits).clamp(8, MAX_UPDATES);
+    let mut generator = UpdateGenerator::new(system, Target::Rhs, edits);
     let (mut rows, mut values) = (vec![], vec![]);
     for _ in 0..count {
-        for edit in changes.draw().rhs() {
-            rows.push(edit.place.row as u32);
-            values.push(changes.b[edit.place.row]);
+        for edit in generator.next_update().rhs() {
+            rows.push(edit.position.row as u32);
+            values.push(generator.b[edit.position.row]);
         }
     }
     write_arrays("updates.changes", [count, edits], &rows, &values)
@@ -166,9 +168,9 @@ fn write_arrays(
     indices: &[u32],
     values: &[f64],
 ) -> io::Result<PathBuf> {
-    let folder = Path::new(ROOT).join("target/peers/systems");
-    std::fs::create_dir_all(&folder)?;
-    let path = folder.join(name);
+    let dir = Path::new(ROOT).join("target/peers/systems");
+    std::fs::create_dir_all(&dir)?;
+    let path = dir.join(name);
     let mut file = BufWriter::new(File::create(&path)?);
     sizes.iter().try_for_each(|&size| file.write_all(&(size as u64).to_le_bytes()))?;
     indices.iter().try_for_each(|index| file.write_all(&index.to_le_bytes()))?;

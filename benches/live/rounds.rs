@@ -6,18 +6,18 @@ use std::time::Duration;
 use weir_solver::Options;
 use weir_solver::advanced::LinearSystem;
 
-use crate::changes::{Changes, Target};
-use crate::contenders::Follower;
+use crate::contenders::UpdateSolver;
+use crate::generator::{Target, UpdateGenerator};
 use crate::harness::cpu_time;
 use crate::harness::systems::System;
 
 /// Consecutive updates for one follower, so that most of them find its data in the cache.
 const BLOCK: usize = 8;
 
-pub const UPDATES_MAX: usize = 2_000;
+pub const MAX_UPDATES: usize = 2_000;
 
 #[derive(clap::Args)]
-pub struct Load {
+pub struct Workload {
     /// Edits per update; each value gives its own rows
     #[arg(long, value_delimiter = ',', default_value = "1,100,10000")]
     pub edits: Vec<usize>,
@@ -29,27 +29,27 @@ pub struct Load {
     pub update_tolerance: f64,
 }
 
-impl Load {
+impl Workload {
     pub fn options(&self) -> Options {
         Options { update_tolerance: self.update_tolerance, ..Options::default() }
     }
 }
 
-pub type Followers = Vec<(&'static str, Box<dyn Follower>)>;
+pub type Solvers = Vec<(&'static str, Box<dyn UpdateSolver>)>;
 
 /// One follower with its own copy of the system, and the time and strategy of each update.
 pub struct Run {
     name: &'static str,
-    follower: Box<dyn Follower>,
-    changes: Changes,
+    solver: Box<dyn UpdateSolver>,
+    generator: UpdateGenerator,
     times: Vec<Duration>,
     strategies: BTreeMap<&'static str, usize>,
 }
 
 impl Run {
     fn advance(&mut self) {
-        let update = self.changes.draw();
-        let (time, strategy) = cpu_time(|| self.follower.follow(&update, &self.changes));
+        let update = self.generator.next_update();
+        let (time, strategy) = cpu_time(|| self.solver.solve_update(&update, &self.generator));
         self.times.push(time);
         if let Some(strategy) = strategy {
             *self.strategies.entry(strategy).or_default() += 1;
@@ -77,22 +77,22 @@ pub fn run(
     system: &LinearSystem,
     (target, edits): (Target, usize),
     seconds: f64,
-    followers: Followers,
+    solvers: Solvers,
 ) -> Vec<Run> {
-    let start = |(name, follower)| {
-        let changes = Changes::new(system, target, edits);
-        Run { name, follower, changes, times: vec![], strategies: BTreeMap::new() }
+    let start = |(name, solver)| {
+        let generator = UpdateGenerator::new(system, target, edits);
+        Run { name, solver, generator, times: vec![], strategies: BTreeMap::new() }
     };
-    let mut runs: Vec<Run> = followers.into_iter().map(start).collect();
+    let mut runs: Vec<Run> = solvers.into_iter().map(start).collect();
     let budget = Duration::from_secs_f64(seconds * runs.len() as f64);
-    for _ in 0..UPDATES_MAX / BLOCK {
+    for _ in 0..MAX_UPDATES / BLOCK {
         runs.iter_mut().for_each(|run| (0..BLOCK).for_each(|_| run.advance()));
         if runs.iter().map(Run::total).sum::<Duration>() > budget {
             break;
         }
     }
     for run in &mut runs {
-        let residual = run.changes.relative_residual(&run.follower.x());
+        let residual = run.generator.relative_residual(&run.solver.x());
         assert!(residual <= 1.001e-8, "{} left a relative residual of {residual:e}", run.name);
     }
     runs
@@ -102,17 +102,17 @@ pub fn run(
 pub fn compare(
     systems: &[System],
     targets: [Target; 2],
-    load: &Load,
-    followers: fn(&LinearSystem, &Options) -> Followers,
+    workload: &Workload,
+    solvers: fn(&LinearSystem, &Options) -> Solvers,
 ) {
     println!("| system | edits | | steady mean | ratio | ratio of totals | updates | strategies |");
     println!("|---|---|---|---|---|---|---|---|");
     for name in systems {
         let system = name.build();
         for target in targets {
-            for &edits in &load.edits {
-                let followers = followers(&system, &load.options());
-                let runs = run(&system, (target, edits), load.seconds, followers);
+            for &edits in &workload.edits {
+                let solvers = solvers(&system, &workload.options());
+                let runs = run(&system, (target, edits), workload.seconds, solvers);
                 print_rows(&format!("{name} | {edits} of {target}"), &runs);
             }
         }

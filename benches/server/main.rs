@@ -70,7 +70,7 @@ fn start_server() -> Process {
 }
 
 fn main() {
-    match harness::chosen() {
+    match harness::selected_benchmark() {
         Benchmark::Parse => parse::run(),
         Benchmark::FirstFrame => streams::first_frame(),
         Benchmark::Frames { streams, iterations } => streams::throughput(streams, iterations),

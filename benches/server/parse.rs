@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weir::ids::SessionId;
 use weir::protocol::costs::read_line;
-use weir::protocol::request_text::json_request;
+use weir::protocol::request_encoder::json_request;
 use weir::protocol::solve::SolveRequest;
 use weir_solver::gallery;
 

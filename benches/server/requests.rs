@@ -14,7 +14,7 @@ pub fn authentication(requests: u32) {
     let access = format!(
         "keys: [{{name: a, permissions: [solve, change], hash: {}}}]\n\
          limits: {{user: {{requests: off}}, address: {{requests: off}}}}",
-        KeyHash::of(KEY)
+        KeyHash::from_key(KEY)
     );
     std::fs::write(&file, access).expect("the file is writable");
     let path = file.path().to_str().expect("a UTF-8 path");
@@ -36,8 +36,8 @@ pub fn authentication(requests: u32) {
 
 pub fn persistence(requests: u32) {
     // A temporary folder in memory would make syncing free.
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
-    let (path, redis) = (folder.path().to_str().expect("a UTF-8 path"), Process::redis());
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary folder");
+    let (path, redis) = (dir.path().to_str().expect("a UTF-8 path"), Process::redis());
     let servers = [
         ("no store", Process::weir(&["--store", "none"])),
         ("embedded store, sync", Process::weir(&["--store", path, "--durability", "sync"])),

@@ -1,7 +1,7 @@
 //! Two entries of `x` against a full solve, as `weir solve` computes them with and without `--entries`.
 
 use weir_solver::advanced::LinearSystem;
-use weir_solver::advanced::entries::{Accuracy, Inquiry, InquiryOptions, Patience};
+use weir_solver::advanced::entries::{AccuracyTarget, Deadline, EntryOptions, EntrySolver};
 use weir_solver::{Options, gallery, solve};
 
 use crate::harness::{Contender, cpu_time, interleave, print_comparison};
@@ -21,28 +21,31 @@ fn compare(title: &str, system: &LinearSystem) {
         let (a, b) = system.clone().into_parts();
         cpu_time(|| solve(a, b, Options::default()).expect("solvable")).0
     })];
-    for (name, accuracy, failure) in [("1e-3, proven", 1e-3, 0.0), ("1e-2, 99 %", 1e-2, 0.01)] {
-        let touched = inquire(system.clone(), accuracy, failure);
+    for (name, accuracy, failure_probability) in
+        [("1e-3, proven", 1e-3, 0.0), ("1e-2, 99 %", 1e-2, 0.01)]
+    {
+        let touched = query_entries(system.clone(), accuracy, failure_probability);
         let name = format!("two entries to {name}, {touched} touched");
         contenders.push(Contender::new(name, move || {
             let system = system.clone();
-            cpu_time(|| inquire(system, accuracy, failure)).0
+            cpu_time(|| query_entries(system, accuracy, failure_probability)).0
         }));
     }
     print_comparison(&format!("{title}, n = {}", system.order()), &interleave(5, contenders));
 }
 
 /// Computes two entries, and returns how many matrix entries that touched after the O(nnz) setup.
-fn inquire(system: LinearSystem, accuracy: f64, failure: f64) -> u64 {
-    let options = InquiryOptions {
-        accuracy: Accuracy::Relative(accuracy),
-        failure,
+fn query_entries(system: LinearSystem, accuracy: f64, failure_probability: f64) -> u64 {
+    let options = EntryOptions {
+        accuracy: AccuracyTarget::Relative(accuracy),
+        failure_probability,
         seed: 1,
-        entries_max: u64::MAX,
+        max_entries: u64::MAX,
         max_memory_bytes: 4 << 30,
     };
     let entries = [(3, 2), (system.order() * 7 / 10, 1)];
-    let mut inquiry = Inquiry::open(system, options, Patience::ENDLESS).expect("valid options");
-    let answers = entries.map(|(entry, left)| inquiry.answer(entry, left).expect("solvable"));
-    answers.iter().map(|answer| answer.touched_entries).sum()
+    let mut query = EntrySolver::new(system, options, Deadline::NEVER).expect("valid options");
+    let results =
+        entries.map(|(entry, remaining)| query.solve_entry(entry, remaining).expect("solvable"));
+    results.iter().map(|result| result.touched_entries).sum()
 }

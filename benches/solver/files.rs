@@ -26,9 +26,9 @@ pub struct Arguments {
     repeats: usize,
 }
 
-pub fn write(folder: &Path, systems: &[System]) {
-    std::fs::create_dir_all(folder).expect("the folder can be created");
-    let create = |name| BufWriter::new(File::create(folder.join(name)).expect("a new file"));
+pub fn write(dir: &Path, systems: &[System]) {
+    std::fs::create_dir_all(dir).expect("the folder can be created");
+    let create = |name| BufWriter::new(File::create(dir.join(name)).expect("a new file"));
     for name in systems {
         let system = name.build();
         write_matrix(&mut create(format!("{name}.mtx")), system.matrix(), &[]).expect("written");
@@ -39,12 +39,12 @@ pub fn write(folder: &Path, systems: &[System]) {
 /// Prints the median wall time and CPU time of setup and solve, in seconds. The analysis is not included.
 pub fn solve(arguments: &Arguments) {
     let system = systems::read(&arguments.file);
-    let analysis = Analysis::of(&system);
+    let analysis = Analysis::new(&system);
     let run = || {
         let (system, analysis) = (system.clone(), analysis.clone());
         let options = options(arguments.method, arguments.preconditioner);
         let solve = || {
-            let mut solver = Solver::open(system, analysis, None, options, Mode::Once)?;
+            let mut solver = Solver::with_analysis(system, analysis, None, options, Mode::Once)?;
             solver.settle().map(|()| solver)
         };
         let (wall, (cpu, solver)) = wall_time(|| cpu_time(solve));

@@ -24,7 +24,7 @@ pub fn run(name: System) {
             a.iter_mut().zip(&b).zip(&c).for_each(|((a, b), c)| *a = b + 3.0 * c);
             std::hint::black_box(&a);
         }),
-        Contender::cpu("analysis", || Analysis::of(&system)),
+        Contender::cpu("analysis", || Analysis::new(&system)),
     ];
     print_comparison(&format!("{name}: kernels"), &interleave(25, contenders));
     let agree = |(ours, sprs): (&f64, &f64)| (ours - sprs).abs() <= 1e-9 * sprs.abs().max(1.0);

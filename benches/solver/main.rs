@@ -49,7 +49,7 @@ enum Benchmark {
 }
 
 fn main() {
-    match harness::chosen() {
+    match harness::selected_benchmark() {
         Benchmark::Methods { systems } => {
             single_threaded(|| systems.into_iter().for_each(methods::all));
         }

@@ -74,7 +74,7 @@ fn print_choice(title: &str, system: &LinearSystem) {
 
 /// Returns the time of `hybrid`, followed by those of the methods that take at most `factor` times as long.
 fn compare(system: &LinearSystem, factor: u32) -> Vec<(String, Duration)> {
-    let analysis = &Analysis::of(system);
+    let analysis = &Analysis::new(system);
     let contender = |options: Options, limit| {
         let (time, solver) = solve(system, analysis, &options, limit)?;
         let chosen = solver.selection();
@@ -113,7 +113,8 @@ fn solve(
 ) -> Option<(Duration, Solver)> {
     let (system, analysis) = (system.clone(), analysis.clone());
     let start = ProcessTime::now();
-    let mut solver = Solver::open(system, analysis, None, options.clone(), Mode::Once).ok()?;
+    let mut solver =
+        Solver::with_analysis(system, analysis, None, options.clone(), Mode::Once).ok()?;
     while let (Some(limit), Some(next)) = (limit, solver.next()) {
         let predicted = Duration::from_secs_f64(next.work.flops as f64 / FLOPS_PER_SECOND);
         if start.elapsed() + predicted > limit {

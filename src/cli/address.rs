@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_a_name_alone() {
+    fn host_rejects_scheme_and_port() {
         for (text, expected) in [
             ("weir.example", Some("weir.example")),
             (" weir.example. ", Some("weir.example")),

@@ -11,8 +11,8 @@ use serde::Serialize;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
 
-use crate::cli::picture::{Picture, cells_max};
-use crate::cli::{Form, fail};
+use crate::cli::sparsity_plot::{SparsityPlot, max_cells};
+use crate::cli::{OutputFormat, fail};
 use crate::layout::sparsity::DensityGrid;
 use crate::runtime::system_files::{FileError, read_matrix_file};
 
@@ -42,24 +42,24 @@ pub struct AnalyzeArguments {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum BadInput {
+enum InputError {
     #[error(transparent)]
     File(#[from] FileError),
     #[error("cannot write {}: {source}", path.display())]
     Output { path: PathBuf, source: std::io::Error },
     #[error("--picture {}: the name must end in .svg or .png", path.display())]
-    PictureKind { path: PathBuf },
+    UnknownImageFormat { path: PathBuf },
 }
 
 #[derive(Debug, Clone, Copy)]
-enum PictureKind {
+enum ImageFormat {
     Svg,
     Png,
 }
 
 /// The analysis with the name of its file, as one document.
 #[derive(Debug, Serialize)]
-struct Document<'a> {
+struct JsonReport<'a> {
     matrix: String,
     #[serde(flatten)]
     analysis: &'a Analysis,
@@ -69,48 +69,49 @@ struct Document<'a> {
 pub fn run(arguments: &AnalyzeArguments) -> ExitCode {
     match analyze(arguments) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(bad_input) => fail(Form::of(arguments.json), &bad_input),
+        Err(error) => fail(OutputFormat::from_json_flag(arguments.json), &error),
     }
 }
 
-fn analyze(arguments: &AnalyzeArguments) -> Result<(), BadInput> {
-    let picture = arguments.picture.as_deref().map(picture_kind).transpose()?;
+fn analyze(arguments: &AnalyzeArguments) -> Result<(), InputError> {
+    let picture = arguments.picture.as_deref().map(image_format).transpose()?;
     let system = read_matrix_file(&arguments.matrix)?;
-    let analysis = Analysis::of(&system);
+    let analysis = Analysis::new(&system);
     let matrix = arguments.matrix.display().to_string();
     let text = match arguments.json {
-        true => serde_json::to_string_pretty(&Document { matrix, analysis: &analysis })
+        true => serde_json::to_string_pretty(&JsonReport { matrix, analysis: &analysis })
             .expect("an analysis holds plain values"),
-        false => report::text(&matrix, &analysis),
+        false => report::render(&matrix, &analysis),
     };
-    say!("{text}");
-    if let Some((path, kind)) = picture {
-        draw(&system, &arguments.matrix, path, kind)?;
+    outln!("{text}");
+    if let Some((path, format)) = picture {
+        write_picture(&system, &arguments.matrix, path, format)?;
     }
     Ok(())
 }
 
-fn picture_kind(path: &Path) -> Result<(&Path, PictureKind), BadInput> {
+fn image_format(path: &Path) -> Result<(&Path, ImageFormat), InputError> {
     let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
     match extension.to_ascii_lowercase().as_str() {
-        "svg" => Ok((path, PictureKind::Svg)),
-        "png" => Ok((path, PictureKind::Png)),
-        _ => Err(BadInput::PictureKind { path: path.to_owned() }),
+        "svg" => Ok((path, ImageFormat::Svg)),
+        "png" => Ok((path, ImageFormat::Png)),
+        _ => Err(InputError::UnknownImageFormat { path: path.to_owned() }),
     }
 }
 
-fn draw(
+fn write_picture(
     system: &LinearSystem,
     matrix: &Path,
     path: &Path,
-    kind: PictureKind,
-) -> Result<(), BadInput> {
-    let grid = DensityGrid::of(system, cells_max(system.nonzeros()));
+    format: ImageFormat,
+) -> Result<(), InputError> {
+    let grid = DensityGrid::new(system, max_cells(system.nonzeros()));
     let name = matrix.file_stem().map(|stem| stem.to_string_lossy()).unwrap_or_default();
-    let picture = Picture::of(&grid, &name);
-    let bytes = match kind {
-        PictureKind::Svg => picture.to_svg().into_bytes(),
-        PictureKind::Png => picture.to_png(),
+    let picture = SparsityPlot::new(&grid, &name);
+    let bytes = match format {
+        ImageFormat::Svg => picture.to_svg().into_bytes(),
+        ImageFormat::Png => picture.to_png(),
     };
-    std::fs::write(path, bytes).map_err(|source| BadInput::Output { path: path.to_owned(), source })
+    std::fs::write(path, bytes)
+        .map_err(|source| InputError::Output { path: path.to_owned(), source })
 }

@@ -5,8 +5,8 @@
 /// # Errors
 /// A sentence for people: clap shows it beside the flag.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
-    let at = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(at);
+    let unit_start = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(unit_start);
     let factor = match unit.to_ascii_lowercase().as_str() {
         // `8` is meant as GiB by one and as MiB by another.
         "" => return Err(format!("expected a size with its unit, such as {text}GiB")),
@@ -32,7 +32,7 @@ mod tests {
     use super::parse_bytes;
 
     #[test]
-    fn numbers_with_units_are_sizes_and_nothing_else_is() {
+    fn size_requires_a_number_and_a_unit() {
         for (text, bytes) in [("50MiB", 50 << 20), ("8g", 8 << 30), ("1.5kB", 1_500), ("77B", 77)] {
             assert_eq!(parse_bytes(text), Ok(bytes));
         }

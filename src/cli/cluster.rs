@@ -12,16 +12,16 @@ use futures_util::future::{Either, select};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::duration::parse_lease;
-use crate::cli::keygen::{at, read_list, validator_of, write_list};
+use crate::cli::keygen::{load_or_create_validator, read_validators, with_path, write_validators};
 use crate::cli::serve::next_signal;
-use crate::policy::quorum::quorum_of;
+use crate::policy::quorum::quorum_size;
 use crate::runtime::clock::Clock;
 
 /// How often it is looked whether all are there.
-const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Where validators are listed, and the folder of their keys.
-const LIST: &str = "validators.json";
-const KEYS: &str = "validators";
+const VALIDATORS_FILE: &str = "validators.json";
+const KEY_DIR: &str = "validators";
 
 /// Start several servers that answer for and take over each other's sessions
 ///
@@ -48,14 +48,14 @@ pub struct ClusterArguments {
 }
 
 /// A program that ends with this one.
-struct Started {
+struct ChildProcess {
     name: String,
     child: Child,
     /// Held, so that it can go on writing.
     _output: Option<BufReader<ChildStdout>>,
 }
 
-impl Drop for Started {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         match self.child.stdin.take() {
             // It waits for that.
@@ -70,22 +70,22 @@ impl Drop for Started {
 /// Runs until a signal; exit code 2 where it cannot begin.
 pub fn run(arguments: &ClusterArguments) -> ExitCode {
     match start(arguments) {
-        Ok(started) => watch(started),
-        Err(fault) => {
-            complain!("weir: {fault}");
+        Ok(children) => supervise(children),
+        Err(error) => {
+            errln!("weir: {error}");
             ExitCode::from(2)
         }
     }
 }
 
-fn start(arguments: &ClusterArguments) -> Result<Vec<Started>, String> {
-    let keys = if arguments.validators { make_validators(arguments.nodes)? } else { vec![] };
-    let mut started = vec![];
+fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
+    let keys = if arguments.validators { ensure_validators(arguments.nodes)? } else { vec![] };
+    let mut children = vec![];
     let store = match &arguments.store {
         Some(store) => store.clone(),
         None => {
             let (redis, address) = start_redis()?;
-            started.push(redis);
+            children.push(redis);
             address
         }
     };
@@ -99,34 +99,34 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<Started>, String> {
         let (node, address) =
             start_node(&weir, port, &store, arguments.lease, keys.get(usize::from(number)))?;
         addresses.push((node.child.id(), address));
-        started.push(node);
+        children.push(node);
     }
-    say!("{} servers share a Redis:\n", addresses.len());
-    for (process, address) in &addresses {
-        say!("  {address}   process {process}");
+    outln!("{} servers share a Redis:\n", addresses.len());
+    for (pid, address) in &addresses {
+        outln!("  {address}   process {pid}");
     }
     if arguments.validators {
-        suggest_certificate(&addresses)
+        print_certificate_example(&addresses)
     } else {
-        suggest_failover(&addresses)
+        print_failover_example(&addresses)
     }
-    Ok(started)
+    Ok(children)
 }
 
 /// Gives the files of the keys. A list that is there already is never replaced: certificates may depend on it.
-fn make_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
-    let (list, folder) = (Path::new(LIST), Path::new(KEYS));
-    let keys: Vec<_> =
-        (1..=nodes).map(|number| folder.join(format!("node-{number}.key"))).collect();
-    let validators = || keys.iter().map(|key| validator_of(key)).collect::<Result<Vec<_>, _>>();
+fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
+    let (list, dir) = (Path::new(VALIDATORS_FILE), Path::new(KEY_DIR));
+    let keys: Vec<_> = (1..=nodes).map(|number| dir.join(format!("node-{number}.key"))).collect();
+    let validators =
+        || keys.iter().map(|key| load_or_create_validator(key)).collect::<Result<Vec<_>, _>>();
     if !list.exists() {
-        std::fs::create_dir_all(folder).map_err(at(folder))?;
-        write_list(list, validators()?)?;
+        std::fs::create_dir_all(dir).map_err(with_path(dir))?;
+        write_validators(list, validators()?)?;
     }
-    let listed = read_list(list)?;
+    let listed = read_validators(list)?;
     if !keys.iter().all(|key| key.exists()) || listed.all() != validators()? {
         return Err(format!(
-            "{LIST} lists {} validators, which are not {nodes} with keys in {KEYS}/: move it away, or start in another folder",
+            "{VALIDATORS_FILE} lists {} validators, which are not {nodes} with keys in {KEY_DIR}/: move it away, or start in another folder",
             listed.all().len()
         ));
     }
@@ -134,7 +134,7 @@ fn make_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
 }
 
 /// A Redis in memory, on a free port of this machine.
-fn start_redis() -> Result<(Started, String), String> {
+fn start_redis() -> Result<(ChildProcess, String), String> {
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
     let port = free.map_err(|error| error.to_string())?.port();
     // Its shell waits for the end of this program, however that ends.
@@ -146,7 +146,7 @@ fn start_redis() -> Result<(Started, String), String> {
     let mut output = child.stdout.take().map(BufReader::new);
     let lines = output.as_mut().map(|output| output.lines()).into_iter().flatten();
     let is_ready = lines.map_while(Result::ok).any(|line| line.contains("Ready to accept"));
-    let redis = Started { name: "the Redis".to_owned(), child, _output: output };
+    let redis = ChildProcess { name: "the Redis".to_owned(), child, _output: output };
     match is_ready {
         true => Ok((redis, format!("redis://127.0.0.1:{port}"))),
         false => Err("redis-server does not start\n      install it (apt-get install redis-server), or name a \
@@ -161,7 +161,7 @@ fn start_node(
     store: &str,
     lease: Duration,
     key: Option<&PathBuf>,
-) -> Result<(Started, String), String> {
+) -> Result<(ChildProcess, String), String> {
     let mut command = Command::new(weir);
     command.args(["serve", "--port", &port.to_string(), "--parent", &id().to_string()]);
     command.args([
@@ -173,7 +173,7 @@ fn start_node(
         &format!("{}ms", lease.as_millis()),
     ]);
     if let Some(key) = key {
-        command.args(["--validators", LIST, "--key"]).arg(key);
+        command.args(["--validators", VALIDATORS_FILE, "--key"]).arg(key);
     }
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.spawn().map_err(|error| format!("no server starts: {error}"))?;
@@ -183,7 +183,7 @@ fn start_node(
     let read = output.as_mut().map(|output| output.read_line(&mut line));
     let address = line.trim().strip_prefix("weir listens on ").map(str::to_owned);
     let name = address.clone().unwrap_or_default();
-    let node = Started { name, child, _output: output };
+    let node = ChildProcess { name, child, _output: output };
     match address.filter(|_| read.is_some_and(|read| read.is_ok())) {
         Some(address) => Ok((node, address)),
         None => {
@@ -193,61 +193,61 @@ fn start_node(
     }
 }
 
-fn suggest_certificate(nodes: &[(u32, String)]) {
+fn print_certificate_example(nodes: &[(u32, String)]) {
     let [(_, first), ..] = nodes else { return };
-    say!(
-        "\nThey are the validators of {LIST}. Solve a system, fetch its certificate, and check that:\n\n  \
+    outln!(
+        "\nThey are the validators of {VALIDATORS_FILE}. Solve a system, fetch its certificate, and check that:\n\n  \
          SESSION=$(curl -s '{first}/api/v1/sessions?swarm_enabled=true' -H 'accept: text/plain' \\\n       \
          -H 'content-type: application/json' -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}')\n  \
          curl -s \"$SESSION/certificate?include_solution=1\" -o certificate.json\n  \
-         weir verify-certificate certificate.json --validators {LIST}\n\n\
+         weir verify-certificate certificate.json --validators {VALIDATORS_FILE}\n\n\
          A certificate takes {} of them, and the check none. Ctrl-C ends them.",
-        quorum_of(nodes.len())
+        quorum_size(nodes.len())
     );
 }
 
-fn suggest_failover(nodes: &[(u32, String)]) {
-    let [(process, first), others @ ..] = nodes else { return };
-    say!(
+fn print_failover_example(nodes: &[(u32, String)]) {
+    let [(pid, first), others @ ..] = nodes else { return };
+    outln!(
         "\nOpen a session that stays solved at the first, kill that, and ask the others:\n\n  \
          SESSION=$(curl -s '{first}/api/v1/sessions?live=true' -H 'accept: text/plain' \\\n       \
          -H 'content-type: application/json' -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}')\n  \
-         kill -9 {process}"
+         kill -9 {pid}"
     );
     for (_, other) in others {
-        say!("  curl \"{other}/api/v1/sessions/${{SESSION##*/}}/solution?settled=1\"");
+        outln!("  curl \"{other}/api/v1/sessions/${{SESSION##*/}}/solution?settled=1\"");
     }
     let (_, last) = others.last().unwrap_or(&nodes[0]);
-    say!(
+    outln!(
         "\nOne of them goes on with the session, and every server answers for it. {last}/api/v1/swarm lists \
          all servers. Ctrl-C ends them."
     );
 }
 
 /// Tells which of them have ended, until a signal comes.
-fn watch(mut started: Vec<Started>) -> ExitCode {
+fn supervise(mut children: Vec<ChildProcess>) -> ExitCode {
     let system = actix::System::new();
     system.block_on(async {
         let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
         let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
-            complain!("weir: signals cannot be received here");
+            errln!("weir: signals cannot be received here");
             return ExitCode::FAILURE;
         };
         let clock = Clock::system();
-        let ended = async {
-            while !started.is_empty() {
-                started.retain_mut(|it| match it.child.try_wait() {
+        let all_exited = async {
+            while !children.is_empty() {
+                children.retain_mut(|it| match it.child.try_wait() {
                     Ok(None) => true,
                     Ok(Some(_)) | Err(_) => {
-                        say!("{} has ended", it.name);
+                        outln!("{} has ended", it.name);
                         false
                     }
                 });
-                clock.sleep(BETWEEN_LOOKS).await;
+                clock.sleep(POLL_INTERVAL).await;
             }
         };
-        let signalled = next_signal(&mut terminate, &mut interrupt);
-        match select(pin!(ended), pin!(signalled)).await {
+        let signaled = next_signal(&mut terminate, &mut interrupt);
+        match select(pin!(all_exited), pin!(signaled)).await {
             Either::Left(_) => ExitCode::FAILURE,
             Either::Right(_) => ExitCode::SUCCESS,
         }

@@ -2,10 +2,10 @@
 //! believes nothing that it has not computed again itself.
 
 mod client;
-mod curve;
-mod exhibits;
 mod live;
+mod plot;
 mod screen;
+mod systems;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
@@ -15,15 +15,15 @@ use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 use weir_solver::advanced::LinearSystem;
 
-use crate::cli::demo::client::{ClientError, HttpAnswer, Streamed};
-use crate::cli::demo::curve::Curve;
-use crate::cli::demo::exhibits::{Grid, IEEE_118, PEGASE_9241};
+use crate::cli::demo::client::{ClientError, SolveResponse, StreamSummary};
+use crate::cli::demo::plot::ResidualPlot;
 use crate::cli::demo::screen::Screen;
-use crate::cli::text::{grouped, seconds};
-use crate::http::server::{HttpConfig, Running, serve};
+use crate::cli::demo::systems::{Grid, IEEE_118, PEGASE_9241};
+use crate::cli::text::{format_count, format_duration};
+use crate::http::server::{HttpConfig, RunningServer, serve};
 use crate::ids::NodeId;
 use crate::node::Node;
-use crate::protocol::request_text::json_request;
+use crate::protocol::request_encoder::json_request;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 
@@ -52,9 +52,9 @@ enum DemoError {
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("refused with status {status}: {problem}")]
-    Refused { status: u16, problem: Value },
+    Rejected { status: u16, problem: Value },
     #[error("cg was not refused on an indefinite matrix")]
-    NotRefused,
+    NotRejected,
     #[error(transparent)]
     Gallery(#[from] weir_solver::gallery::GalleryError),
     #[error("the server failed: {0}")]
@@ -63,65 +63,68 @@ enum DemoError {
 
 /// Runs the demo: 0 when every claim held, 1 when one did not or nothing could be shown.
 pub fn run(arguments: &DemoArguments) -> ExitCode {
-    match actix::System::new().block_on(demo(arguments)) {
+    match actix::System::new().block_on(run_demo(arguments)) {
         Ok((_, 0)) => ExitCode::SUCCESS,
-        Ok((held, failed)) => {
-            complain!("error: {failed} of {} claims did not hold", held + failed);
+        Ok((passed, failed)) => {
+            errln!("error: {failed} of {} claims did not hold", passed + failed);
             ExitCode::FAILURE
         }
         Err(error) => {
-            complain!("error: {error}");
+            errln!("error: {error}");
             ExitCode::FAILURE
         }
     }
 }
 
-async fn demo(arguments: &DemoArguments) -> Result<(u32, u32), DemoError> {
+async fn run_demo(arguments: &DemoArguments) -> Result<(u32, u32), DemoError> {
     let clock = Clock::system();
     let started = clock.now();
-    let running = start()?;
-    let base = format!("http://{}", running.address);
-    let mut stage =
-        Scene { url: format!("{base}/api/v1/solve-stream"), screen: Screen::new(&clock), clock };
-    say!("weir serves on {base}; everything below goes through that socket");
-    stage.grid(&IEEE_118).await?;
-    stage.grid(&PEGASE_9241).await?;
-    stage.refusal(&PEGASE_9241).await?;
-    stage.live(&PEGASE_9241, &base).await?;
-    stage.poisson(usize::from(arguments.side)).await?;
-    let (held, failed) = stage.screen.tally();
-    stage.screen.title(&match failed {
-        0 => format!("All {held} claims held, in {}", seconds(stage.clock.now().since(started))),
-        _ => format!("{failed} of {} claims did NOT hold", held + failed),
+    let server = start_server()?;
+    let base = format!("http://{}", server.address);
+    let mut demo =
+        Demo { url: format!("{base}/api/v1/solve-stream"), screen: Screen::new(&clock), clock };
+    outln!("weir serves on {base}; everything below goes through that socket");
+    demo.show_grid(&IEEE_118).await?;
+    demo.show_grid(&PEGASE_9241).await?;
+    demo.show_rejection(&PEGASE_9241).await?;
+    demo.show_live(&PEGASE_9241, &base).await?;
+    demo.show_poisson(usize::from(arguments.side)).await?;
+    let (passed, failed) = demo.screen.tally();
+    demo.screen.title(&match failed {
+        0 => format!(
+            "All {passed} claims held, in {}",
+            format_duration(demo.clock.now().since(started))
+        ),
+        _ => format!("{failed} of {} claims did NOT hold", passed + failed),
     });
     if arguments.serve {
         // Before the invitation, so that whoever follows it is heard.
         let interrupt = signal(SignalKind::interrupt());
         let mut interrupt = interrupt.map_err(DemoError::Server)?;
-        invite(&running);
+        print_usage(&server);
         interrupt.recv().await;
     } else {
-        stage.screen.line("yourself", "weir serve, and then:");
-        say!("{}", curl(&PEGASE_9241, "http://127.0.0.1:3000"));
+        demo.screen.line("yourself", "weir serve, and then:");
+        outln!("{}", curl_command(&PEGASE_9241, "http://127.0.0.1:3000"));
     }
-    running.drain().await.map_err(DemoError::Server)?;
-    Ok((held, failed))
+    server.drain().await.map_err(DemoError::Server)?;
+    Ok((passed, failed))
 }
 
-fn start() -> Result<Running, DemoError> {
+fn start_server() -> Result<RunningServer, DemoError> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let anywhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let node = Node::launch(&NodeConfig::for_cores(cores), NodeId(0));
-    serve(&HttpConfig::new(anywhere, cores), node).map_err(DemoError::Listen)
+    serve(&HttpConfig::new(any_port, cores), node).map_err(DemoError::Listen)
 }
 
-fn invite(running: &Running) {
-    say!("  the page is http://{}/ and this does the same by hand:", running.address);
-    say!("{}", curl(&PEGASE_9241, &format!("http://{}", running.address)));
-    say!("  stop with ctrl-c");
+fn print_usage(server: &RunningServer) {
+    outln!("  the page is http://{}/ and this does the same by hand:", server.address);
+    outln!("{}", curl_command(&PEGASE_9241, &format!("http://{}", server.address)));
+    outln!("  stop with ctrl-c");
 }
 
-fn curl(grid: &Grid, base: &str) -> String {
+fn curl_command(grid: &Grid, base: &str) -> String {
     let file = format!("scenarios/systems/{}", grid.name);
     format!(
         "            curl -N -F matrix=@{file}.mtx -F vector=@{file}_b.mtx \\\n                 {base}/api/v1/solve-stream"
@@ -129,147 +132,156 @@ fn curl(grid: &Grid, base: &str) -> String {
 }
 
 /// The demo's acts, each a request and what came of it.
-struct Scene {
+struct Demo {
     url: String,
     screen: Screen,
     clock: Clock,
 }
 
-impl Scene {
+impl Demo {
     /// A shipped grid, uploaded as the files that it is; the server chooses the method.
-    async fn grid(&mut self, grid: &Grid) -> Result<(), DemoError> {
-        self.screen.title(&format!("{}: B θ = P, voltage angles from injections", grid.title));
+    async fn show_grid(&mut self, show_grid: &Grid) -> Result<(), DemoError> {
+        self.screen.title(&format!("{}: B θ = P, voltage angles from injections", show_grid.title));
         let screen = &self.screen;
-        let watch = |frame: &Value| tell(screen, frame);
-        let form = grid.form(None);
-        let answer =
-            client::solve(&self.clock, &self.url, &exhibits::form_type(), form, watch).await?;
-        let streamed = streamed(answer)?;
-        self.check_solution(&grid.system(), &streamed);
+        let on_frame = |frame: &Value| print_frame(screen, frame);
+        let form = show_grid.multipart_body(None);
+        let response = client::solve(
+            &self.clock,
+            &self.url,
+            &systems::multipart_content_type(),
+            form,
+            on_frame,
+        )
+        .await?;
+        let stream = expect_stream(response)?;
+        self.check_solution(&show_grid.system(), &stream);
         Ok(())
     }
 
     /// The same grid with a method that must not be used on it.
-    async fn refusal(&mut self, grid: &Grid) -> Result<(), DemoError> {
+    async fn show_rejection(&mut self, grid: &Grid) -> Result<(), DemoError> {
         self.screen.title("The same grid, asking for cg, which it would lead astray");
-        let form = grid.form(Some(r#"{"method": "cg"}"#));
-        let answer =
-            client::solve(&self.clock, &self.url, &exhibits::form_type(), form, |_| {}).await?;
-        let HttpAnswer::Refused { status, problem } = answer else {
-            return Err(DemoError::NotRefused);
+        let form = grid.multipart_body(Some(r#"{"method": "cg"}"#));
+        let response =
+            client::solve(&self.clock, &self.url, &systems::multipart_content_type(), form, |_| {})
+                .await?;
+        let SolveResponse::Rejected { status, problem } = response else {
+            return Err(DemoError::NotRejected);
         };
         let detail = text(&problem["detail"]);
         self.screen.line("answer", &format!("{status} {}", text(&problem["title"])));
         self.screen.line("because", detail);
-        let typed = text(&problem["type"]).ends_with("/unsuitable-method");
+        let has_expected_type = text(&problem["type"]).ends_with("/unsuitable-method");
         self.screen.check(
-            status == 422 && typed && detail.contains("positive definite"),
+            status == 422 && has_expected_type && detail.contains("positive definite"),
             "refused before the first iteration, with the reason and what to use instead",
         );
         Ok(())
     }
 
     /// The grid kept solved while its injections change.
-    async fn live(&mut self, grid: &Grid, base: &str) -> Result<(), DemoError> {
-        self.screen.title(&format!("The same grid, live: {} changes", grouped(live::CHANGES)));
-        let answer = live::follow(&self.clock, base, grid).await?;
+    async fn show_live(&mut self, grid: &Grid, base: &str) -> Result<(), DemoError> {
+        self.screen
+            .title(&format!("The same grid, live: {} changes", format_count(live::UPDATE_COUNT)));
+        let result = live::run(&self.clock, base, grid).await?;
         self.screen.line(
             "answer",
             &format!(
                 "each acknowledged with the version from which it counts, {} in all: {} a second",
-                seconds(answer.took),
-                grouped((live::CHANGES as f64 / answer.took.as_secs_f64()) as usize)
+                format_duration(result.elapsed),
+                format_count((live::UPDATE_COUNT as f64 / result.elapsed.as_secs_f64()) as usize)
             ),
         );
         self.screen.check(
-            answer.accepted == live::CHANGES as u64 && answer.version == answer.accepted,
-            &format!("{} accepted, each once", grouped(answer.accepted as usize)),
+            result.accepted == live::UPDATE_COUNT as u64 && result.version == result.accepted,
+            &format!("{} accepted, each once", format_count(result.accepted as usize)),
         );
-        let found = exhibits::relative_residual(&answer.system, &answer.x);
+        let found = systems::relative_residual(&result.system, &result.x);
         self.screen.check(
-            answer.converged && found <= TOLERANCE,
+            result.converged && found <= TOLERANCE,
             &format!(
                 "‖b − A x‖ / ‖b‖ = {found:.1e} with the b of version {}, computed again; solved {} after the last acknowledgement",
-                grouped(answer.version as usize),
-                seconds(answer.caught_up)
+                format_count(result.version as usize),
+                format_duration(result.settle_time)
             ),
         );
         Ok(())
     }
 
     /// A large system that takes a few hundred iterations, watched while it converges.
-    async fn poisson(&mut self, side: usize) -> Result<(), DemoError> {
-        let system = exhibits::poisson(side)?;
+    async fn show_poisson(&mut self, side: usize) -> Result<(), DemoError> {
+        let system = systems::poisson(side)?;
         let options = serde_json::json!({ "tolerance": TOLERANCE, "max_x_partial_entries": 0 });
         let body = json_request(&system, "cg", &options);
         self.screen.title(&format!(
             "Poisson on {side} × {side}, {} of JSON, cg, live",
             megabytes(body.len())
         ));
-        let mut curve = Curve::new(TOLERANCE);
+        let mut plot = ResidualPlot::new(TOLERANCE);
         let screen = &mut self.screen;
-        let watch = |frame: &Value| match text(&frame["type"]) {
+        let on_frame = |frame: &Value| match text(&frame["type"]) {
             "iteration_update" => {
                 let residual = frame["relative_residual"].as_f64().unwrap_or(f64::NAN);
-                curve.push(frame["iteration"].as_u64().unwrap_or(0), residual);
-                screen.draw_live(&curve);
+                plot.push(frame["iteration"].as_u64().unwrap_or(0), residual);
+                screen.draw_live(&plot);
             }
-            "session_opened" | "prepared" => tell(screen, frame),
+            "session_opened" | "prepared" => print_frame(screen, frame),
             _ => {}
         };
-        let answer = client::solve(&self.clock, &self.url, "application/json", body, watch).await?;
-        let streamed = streamed(answer)?;
-        self.screen.draw_last(&curve);
-        self.check_solution(&system, &streamed);
+        let response =
+            client::solve(&self.clock, &self.url, "application/json", body, on_frame).await?;
+        let stream = expect_stream(response)?;
+        self.screen.draw_final(&plot);
+        self.check_solution(&system, &stream);
         self.screen.check(
-            curve.count() >= 10 && streamed.complete,
+            plot.count() >= 10 && stream.complete,
             &format!(
                 "{} states shown on the way, each of the {} frames accounted for",
-                curve.count(),
-                grouped(streamed.frames as usize)
+                plot.count(),
+                format_count(stream.frames as usize)
             ),
         );
         Ok(())
     }
 
-    fn check_solution(&mut self, system: &LinearSystem, streamed: &Streamed) {
-        let end = &streamed.end;
+    fn check_solution(&mut self, system: &LinearSystem, stream: &StreamSummary) {
+        let end = &stream.end;
         self.screen.line(
             "answer",
             &format!(
                 "{} after {}; first line {} after the request, all {} numbers after {}",
                 text(&end["reason"]),
-                counted(end["iterations"].as_u64().unwrap_or(0), "iteration"),
-                seconds(streamed.first_line),
-                grouped(streamed.x.len()),
-                seconds(streamed.took)
+                pluralize(end["iterations"].as_u64().unwrap_or(0), "iteration"),
+                format_duration(stream.first_line_latency),
+                format_count(stream.x.len()),
+                format_duration(stream.elapsed)
             ),
         );
-        let claimed = end["relative_residual"].as_f64().unwrap_or(f64::NAN);
-        let found = exhibits::relative_residual(system, &streamed.x);
+        let reported = end["relative_residual"].as_f64().unwrap_or(f64::NAN);
+        let found = systems::relative_residual(system, &stream.x);
         self.screen.check(
             end["reason"] == "converged" && found <= TOLERANCE,
             &format!(
-                "‖b − A x‖ / ‖b‖ = {found:.1e}, computed again from the x in the stream (the server said {claimed:.1e})"
+                "‖b − A x‖ / ‖b‖ = {found:.1e}, computed again from the x in the stream (the server said {reported:.1e})"
             ),
         );
     }
 }
 
-fn streamed(answer: HttpAnswer) -> Result<Streamed, DemoError> {
-    match answer {
-        HttpAnswer::Streamed(streamed) => Ok(streamed),
-        HttpAnswer::Refused { status, problem } => Err(DemoError::Refused { status, problem }),
+fn expect_stream(response: SolveResponse) -> Result<StreamSummary, DemoError> {
+    match response {
+        SolveResponse::Stream(expect_stream) => Ok(expect_stream),
+        SolveResponse::Rejected { status, problem } => Err(DemoError::Rejected { status, problem }),
     }
 }
 
 /// What a frame tells about the system and the method.
-fn tell(screen: &Screen, frame: &Value) {
+fn print_frame(screen: &Screen, frame: &Value) {
     match text(&frame["type"]) {
         "session_opened" => {
-            screen.line("found", &found(&frame["analysis"]));
+            screen.line("found", &describe_analysis(&frame["analysis"]));
             let cg = frame["analysis"]["suitability"].as_array().into_iter().flatten();
-            let cg = cg.into_iter().find(|prospect| prospect["method"] == "cg");
+            let cg = cg.into_iter().find(|suitability| suitability["method"] == "cg");
             if let Some(cg) = cg.filter(|cg| cg["verdict"] == "impossible") {
                 screen.line("", &format!("cg cannot solve it: {}", text(&cg["reason"])));
             }
@@ -299,7 +311,7 @@ fn tell(screen: &Screen, frame: &Value) {
 }
 
 /// What the server's analysis says that decides about methods.
-fn found(analysis: &Value) -> String {
+fn describe_analysis(analysis: &Value) -> String {
     let definiteness = match text(&analysis["definiteness"]["kind"]) {
         "not_symmetric" => "not symmetric",
         "positive" => "symmetric positive definite",
@@ -307,7 +319,7 @@ fn found(analysis: &Value) -> String {
         "refuted_by_diagonal" | "refuted_by_minor" => "symmetric, INDEFINITE",
         _ => "symmetric",
     };
-    let count = |value: &Value| grouped(value.as_u64().unwrap_or(0) as usize);
+    let count = |value: &Value| format_count(value.as_u64().unwrap_or(0) as usize);
     format!(
         "{} unknowns, {} entries, {definiteness}",
         count(&analysis["order"]),
@@ -315,8 +327,8 @@ fn found(analysis: &Value) -> String {
     )
 }
 
-fn counted(count: u64, noun: &str) -> String {
-    format!("{} {noun}{}", grouped(count as usize), if count == 1 { "" } else { "s" })
+fn pluralize(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", format_count(count as usize), if count == 1 { "" } else { "s" })
 }
 
 fn text(value: &Value) -> &str {

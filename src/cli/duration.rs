@@ -10,7 +10,7 @@ pub use crate::protocol::duration::parse_duration;
 /// # Errors
 /// As [`parse_duration`].
 pub fn parse_limit(text: &str) -> Result<Duration, String> {
-    at_least(Duration::from_millis(1), text)
+    parse_at_least(Duration::from_millis(1), text)
 }
 
 /// Reads a duration of at least 100 ms: for what is done again and again after it.
@@ -18,7 +18,7 @@ pub fn parse_limit(text: &str) -> Result<Duration, String> {
 /// # Errors
 /// As [`parse_duration`].
 pub fn parse_interval(text: &str) -> Result<Duration, String> {
-    at_least(Duration::from_millis(100), text)
+    parse_at_least(Duration::from_millis(100), text)
 }
 
 /// Reads how long a lease lasts: from 100 ms to 10 s.
@@ -33,10 +33,10 @@ pub fn parse_lease(text: &str) -> Result<Duration, String> {
     }
 }
 
-fn at_least(least: Duration, text: &str) -> Result<Duration, String> {
+fn parse_at_least(min: Duration, text: &str) -> Result<Duration, String> {
     let duration = parse_duration(text)?;
-    match duration >= least {
+    match duration >= min {
         true => Ok(duration),
-        false => Err(format!("expected at least {}ms", least.as_millis())),
+        false => Err(format!("expected at least {}ms", min.as_millis())),
     }
 }

@@ -11,7 +11,7 @@ use weir_formats::matrix_market::{write_matrix, write_vector};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
-use crate::cli::text::grouped;
+use crate::cli::text::format_count;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -142,7 +142,7 @@ impl Kind {
     }
 
     /// The kind with its sizes, as they would be typed.
-    pub fn recipe(self) -> String {
+    pub fn to_command_line(self) -> String {
         let name = self.name();
         let option = |flag: &str, value: Option<usize>| {
             value.map(|value| format!(" --{flag} {value}")).unwrap_or_default()
@@ -169,13 +169,13 @@ impl Kind {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum BadInput {
+enum InputError {
     #[error(transparent)]
     Size(#[from] GalleryError),
     #[error("cannot write {}: {source}", path.display())]
     Output { path: PathBuf, source: std::io::Error },
     #[error("--output -: only the matrix fits on standard output; give --known-solution a file")]
-    NoRoomForSolution,
+    SolutionNeedsFile,
     #[error("--output {}: needs a file name such as A.mtx", path.display())]
     NoFileName { path: PathBuf },
 }
@@ -184,22 +184,22 @@ enum BadInput {
 pub fn run(arguments: &GenerateArguments) -> ExitCode {
     match generate(arguments) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(bad_input) => {
-            complain!("error: {bad_input}");
+        Err(error) => {
+            errln!("error: {error}");
             ExitCode::from(2)
         }
     }
 }
 
-fn generate(arguments: &GenerateArguments) -> Result<(), BadInput> {
+fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
     let kind = arguments.kind;
     let default = PathBuf::from(format!("{}.mtx", kind.name()));
     let path = arguments.output.as_ref().unwrap_or(&default);
     let to_stdout = path == Path::new("-");
     if to_stdout && arguments.known_solution {
-        return Err(BadInput::NoRoomForSolution);
+        return Err(InputError::SolutionNeedsFile);
     }
-    let comments = [format!("weir generate {} --seed {}", kind.recipe(), arguments.seed)];
+    let comments = [format!("weir generate {} --seed {}", kind.to_command_line(), arguments.seed)];
     let system = kind.system(arguments.seed)?;
     if to_stdout {
         let mut output = BufWriter::new(std::io::stdout().lock());
@@ -214,25 +214,25 @@ fn generate(arguments: &GenerateArguments) -> Result<(), BadInput> {
         }
         false => (system, None),
     };
-    let rhs_path = sibling(path, "b")?;
+    let rhs_path = sibling_path(path, "b")?;
     save(path, |output| write_matrix(output, system.matrix(), &comments))?;
     save(&rhs_path, |output| write_vector(output, system.rhs(), &comments))?;
     let mut written = format!("{} and {}", path.display(), rhs_path.display());
     if let Some(solution) = solution {
-        let solution_path = sibling(path, "x")?;
+        let solution_path = sibling_path(path, "x")?;
         save(&solution_path, |output| write_vector(output, &solution, &comments))?;
         written =
             format!("{}, {} and {}", path.display(), rhs_path.display(), solution_path.display());
     }
-    let (order, nonzeros) = (grouped(system.order()), grouped(system.nonzeros()));
-    say!("{written}: {order} unknowns, {nonzeros} entries");
+    let (order, nonzeros) = (format_count(system.order()), format_count(system.nonzeros()));
+    outln!("{written}: {order} unknowns, {nonzeros} entries");
     Ok(())
 }
 
 /// `NAME_b.mtx` for `NAME.mtx`.
-fn sibling(path: &Path, suffix: &str) -> Result<PathBuf, BadInput> {
+fn sibling_path(path: &Path, suffix: &str) -> Result<PathBuf, InputError> {
     let stem = path.file_stem().and_then(|stem| stem.to_str());
-    let stem = stem.ok_or_else(|| BadInput::NoFileName { path: path.to_owned() })?;
+    let stem = stem.ok_or_else(|| InputError::NoFileName { path: path.to_owned() })?;
     let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or("mtx");
     Ok(path.with_file_name(format!("{stem}_{suffix}.{extension}")))
 }
@@ -240,8 +240,8 @@ fn sibling(path: &Path, suffix: &str) -> Result<PathBuf, BadInput> {
 fn save(
     path: &Path,
     write: impl FnOnce(&mut BufWriter<File>) -> std::io::Result<()>,
-) -> Result<(), BadInput> {
-    let failed = |source| BadInput::Output { path: path.to_owned(), source };
-    let mut output = BufWriter::with_capacity(1 << 18, File::create(path).map_err(failed)?);
-    write(&mut output).and_then(|()| output.flush()).map_err(failed)
+) -> Result<(), InputError> {
+    let output_error = |source| InputError::Output { path: path.to_owned(), source };
+    let mut output = BufWriter::with_capacity(1 << 18, File::create(path).map_err(output_error)?);
+    write(&mut output).and_then(|()| output.flush()).map_err(output_error)
 }

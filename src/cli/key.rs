@@ -11,10 +11,10 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use clap::Args;
 use rand::RngExt;
 
-use crate::cli::{Form, fail};
+use crate::cli::{OutputFormat, fail};
 use crate::ids::NodeId;
-use crate::policy::access::Right;
-use crate::protocol::access_file::{AccessFault, AccessSettings, KEY_START, KeyHash};
+use crate::policy::access::Permission;
+use crate::protocol::access_file::{AccessFileError, AccessSettings, KEY_PREFIX, KeyHash};
 use crate::runtime::entropy::Entropy;
 
 const EXAMPLES: &str = "\
@@ -38,21 +38,21 @@ pub struct KeyArguments {
     #[arg(long, default_value = "default", value_parser = parse_name)]
     tenant: String,
     /// What it is good for: read, change, solve, metrics or admin. May be given several times, or with commas
-    #[arg(long, value_name = "RIGHT", value_delimiter = ',', required = true, value_parser = parse_right)]
-    permissions: Vec<Right>,
+    #[arg(long, value_name = "RIGHT", value_delimiter = ',', required = true, value_parser = parse_permission)]
+    permissions: Vec<Permission>,
     /// Add its line to this file, which is made if it is not there
     #[arg(long, value_name = "FILE")]
     add: Option<PathBuf>,
 }
 
-fn parse_right(name: &str) -> Result<Right, String> {
-    let names = Right::ALL.map(Right::as_str).join(", ");
-    Right::named(name).ok_or_else(|| format!("expected one of {names}"))
+fn parse_permission(name: &str) -> Result<Permission, String> {
+    let names = Permission::ALL.map(Permission::as_str).join(", ");
+    Permission::from_name(name).ok_or_else(|| format!("expected one of {names}"))
 }
 
 /// Only names that YAML takes for names, with or without quotes.
 fn parse_name(name: &str) -> Result<String, String> {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "-_.@".contains(letter);
+    let is_plain = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
     match name.starts_with(char::is_alphabetic) && name.chars().all(is_plain) {
         true => Ok(name.to_owned()),
         false => Err("expected a letter, then letters, digits, `-`, `_`, `.` and `@`".to_owned()),
@@ -61,85 +61,90 @@ fn parse_name(name: &str) -> Result<String, String> {
 
 /// Why a line was not added to a file.
 #[derive(Debug, thiserror::Error)]
-enum NotAdded {
+enum AddKeyError {
     #[error("{0}")]
     File(#[from] io::Error),
     #[error("the line does not go with what is there: {0}")]
-    Content(#[from] AccessFault),
+    Content(#[from] AccessFileError),
 }
 
 /// Prints a key; exit code 2 where its line cannot be added to the file.
 pub fn run(arguments: &KeyArguments) -> ExitCode {
     let KeyArguments { name, tenant, permissions, add } = arguments;
     let random: [u8; 32] = Entropy::system(NodeId::default()).stream("key").random();
-    let key = format!("{KEY_START}{}", BASE64_URL_SAFE_NO_PAD.encode(random));
-    let permissions = permissions.iter().map(|right| right.as_str()).collect::<Vec<_>>().join(", ");
-    let hash = KeyHash::of(&key);
+    let key = format!("{KEY_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(random));
+    let permissions =
+        permissions.iter().map(|permission| permission.as_str()).collect::<Vec<_>>().join(", ");
+    let hash = KeyHash::from_key(&key);
     let line = format!(
         "- {{name: \"{name}\", tenant: \"{tenant}\", permissions: [{permissions}], hash: \"{hash}\"}}"
     );
     match add {
         Some(file) => {
-            if let Err(fault) = add_line(file, &line) {
+            if let Err(error) = add_line(file, &line) {
                 return fail(
-                    Form::Text,
-                    &format!("nothing was added to {}: {fault}", file.display()),
+                    OutputFormat::Text,
+                    &format!("nothing was added to {}: {error}", file.display()),
                 );
             }
-            complain!("Its line was added to {}. The key is shown only now:", file.display());
+            errln!("Its line was added to {}. The key is shown only now:", file.display());
         }
-        None => complain!(
+        None => errln!(
             "The line for access.yaml, under `keys:`\n  {line}\nThe key, which is shown only now:"
         ),
     }
-    say!("{key}");
+    outln!("{key}");
     ExitCode::SUCCESS
 }
 
 /// Adds a line to the keys of a file, as a whole or not at all.
-fn add_line(file: &Path, line: &str) -> Result<(), NotAdded> {
+fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
     // What a symbolic link names is changed, and not the link.
     let file = &fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
     // One after the other: each adds to what it has read.
-    let folder = fs::File::open(folder.unwrap_or(Path::new(".")))?;
-    folder.lock()?;
+    let dir = fs::File::open(dir.unwrap_or(Path::new(".")))?;
+    dir.lock()?;
     let before = match fs::read_to_string(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read?,
     };
-    let text = with_line(&before, line);
+    let text = insert_line(&before, line);
     AccessSettings::from_yaml(&text)?;
-    let new = file.with_extension("new");
-    let mut written =
-        fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    written.write_all(text.as_bytes())?;
-    written.sync_data()?;
-    if let Ok(known) = fs::metadata(file) {
-        fs::set_permissions(&new, known.permissions())?;
+    let temp_path = file.with_extension("new");
+    let mut temp_file = fs::OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&temp_path)?;
+    temp_file.write_all(text.as_bytes())?;
+    temp_file.sync_data()?;
+    if let Ok(metadata) = fs::metadata(file) {
+        fs::set_permissions(&temp_path, metadata.permissions())?;
         // Only somebody else's file has another owner, and only root can keep that.
-        let _ = chown(&new, Some(known.uid()), Some(known.gid()));
+        let _ = chown(&temp_path, Some(metadata.uid()), Some(metadata.gid()));
     }
-    Ok(fs::rename(&new, file)?)
+    Ok(fs::rename(&temp_path, file)?)
 }
 
 /// The text with one more item at the end of `keys:`, as far to the right as those that are there.
-fn with_line(text: &str, line: &str) -> String {
+fn insert_line(text: &str, line: &str) -> String {
     let mut lines: Vec<&str> = text.lines().collect();
-    let at = lines.iter().position(|line| line.trim_end() == "keys:");
-    let at = at.unwrap_or_else(|| {
+    let header = lines.iter().position(|line| line.trim_end() == "keys:");
+    let header = header.unwrap_or_else(|| {
         lines.push("keys:");
         lines.len() - 1
     });
     let is_item = |line: &&str| line.starts_with([' ', '-']) && !line.trim().is_empty();
-    let ends = |line: &str| !line.is_empty() && !line.starts_with([' ', '-', '#']);
-    let items = &lines[at + 1..];
-    let items = &items[..items.iter().position(|line| ends(line)).unwrap_or(items.len())];
+    let ends_list = |line: &str| !line.is_empty() && !line.starts_with([' ', '-', '#']);
+    let items = &lines[header + 1..];
+    let items = &items[..items.iter().position(|line| ends_list(line)).unwrap_or(items.len())];
     let indent = items.iter().find(|line| line.trim_start().starts_with("- "));
     let indent = indent.map_or(2, |first| first.len() - first.trim_start().len());
     let last = items.iter().rposition(is_item).map_or(0, |last| last + 1);
     let line = format!("{}{line}", " ".repeat(indent));
-    lines.insert(at + 1 + last, &line);
+    lines.insert(header + 1 + last, &line);
     lines.join("\n") + "\n"
 }
 
@@ -148,33 +153,37 @@ mod tests {
     use super::*;
 
     fn line(name: &str) -> String {
-        format!("- {{name: {name}, permissions: [read], hash: \"{}\"}}", KeyHash::of(name))
+        format!("- {{name: {name}, permissions: [read], hash: \"{}\"}}", KeyHash::from_key(name))
     }
 
     #[test]
-    fn a_line_finds_its_place_in_what_people_write() {
-        let own =
+    fn key_is_added_to_handwritten_yaml() {
+        let handwritten =
             format!("limits:\n  user: {{streams: 3}}\n\n# Ours\nkeys:\n# meters\n{}\n", line("a"));
-        let indented = own.replace("\n- ", "\n      - ");
+        let indented = handwritten.replace("\n- ", "\n      - ");
         let first = format!("keys:\n{}\n\nlimits: {{}}\n", line("a"));
-        for text in ["", "limits: {}", "keys:", &own, &indented, &first] {
-            let (one, before) = (with_line(text, &line("b")), AccessSettings::from_yaml(text));
-            let two = with_line(&one, &line("c"));
-            let read =
-                AccessSettings::from_yaml(&two).unwrap_or_else(|fault| panic!("{fault}: {two}"));
-            assert_eq!(read.keys.len(), before.map_or(0, |before| before.keys.len()) + 2, "{two}");
+        for text in ["", "limits: {}", "keys:", &handwritten, &indented, &first] {
+            let (one, before) = (insert_line(text, &line("b")), AccessSettings::from_yaml(text));
+            let two = insert_line(&one, &line("c"));
+            let settings =
+                AccessSettings::from_yaml(&two).unwrap_or_else(|error| panic!("{error}: {two}"));
+            assert_eq!(
+                settings.keys.len(),
+                before.map_or(0, |before| before.keys.len()) + 2,
+                "{two}"
+            );
         }
     }
 
     #[test]
-    fn what_cannot_be_added_changes_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("access.yaml");
+    fn failed_add_leaves_the_file_unchanged() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("access.yaml");
         add_line(&file, &line("a")).unwrap();
         let before = fs::read_to_string(&file).unwrap();
-        assert!(matches!(add_line(&file, &line("a")), Err(NotAdded::Content(_))));
+        assert!(matches!(add_line(&file, &line("a")), Err(AddKeyError::Content(_))));
         assert_eq!(fs::read_to_string(&file).unwrap(), before);
         fs::write(&file, "keys: []").unwrap();
-        assert!(matches!(add_line(&file, &line("a")), Err(NotAdded::Content(_))));
+        assert!(matches!(add_line(&file, &line("a")), Err(AddKeyError::Content(_))));
     }
 }

@@ -10,10 +10,10 @@ use std::process::ExitCode;
 use clap::Args;
 use rand::RngExt;
 
-use super::{Form, fail};
+use super::{OutputFormat, fail};
 use crate::ids::NodeId;
 use crate::protocol::keys::{Hex, SigningKey};
-use crate::protocol::validators::{Validator, Validators};
+use crate::protocol::validators::{ValidatorInfo, ValidatorSet};
 use crate::runtime::entropy::Entropy;
 
 /// Make a key with which a validator or an agent signs
@@ -33,64 +33,67 @@ pub struct KeygenArguments {
 
 /// Exit code 2 where a file cannot be read or written.
 pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
-    let made = validator_of(key).and_then(|validator| {
+    let result = load_or_create_validator(key).and_then(|validator| {
         if let Some(list) = add {
             // Others may add to it at the same time. The file itself is replaced, so its folder is locked.
-            let folder = File::open(list.with_file_name(".")).map_err(at(list))?;
-            folder.lock().map_err(at(list))?;
-            let mut all = if list.exists() { read_list(list)?.all().to_vec() } else { vec![] };
+            let dir = File::open(list.with_file_name(".")).map_err(with_path(list))?;
+            dir.lock().map_err(with_path(list))?;
+            let mut all =
+                if list.exists() { read_validators(list)?.all().to_vec() } else { vec![] };
             if !all.contains(&validator) {
                 if all.iter().any(|other| other.name == validator.name) {
-                    return Err(at(list)(format!(
+                    return Err(with_path(list)(format!(
                         "another key is named `{}`: rename the file of this one",
                         validator.name
                     )));
                 }
                 all.push(validator.clone());
-                write_list(list, all)?;
+                write_validators(list, all)?;
             }
         }
-        say!("{}", Hex::from(validator.public_key));
+        outln!("{}", Hex::from(validator.public_key));
         Ok(())
     });
-    made.map_or_else(|fault| fail(Form::Text, &fault), |()| ExitCode::SUCCESS)
+    result.map_or_else(|error| fail(OutputFormat::Text, &error), |()| ExitCode::SUCCESS)
 }
 
 /// The validator whose secret is in this file, which is made if it is missing.
-pub fn validator_of(path: &Path) -> Result<Validator, String> {
+pub fn load_or_create_validator(path: &Path) -> Result<ValidatorInfo, String> {
     match File::options().write(true).create_new(true).mode(0o600).open(path) {
         Ok(mut file) => {
             let secret: [u8; 32] = Entropy::system(NodeId(0)).stream("signing key").random();
             let text = format!("{}\n", Hex(secret));
-            file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(at(path))?;
+            file.write_all(text.as_bytes())
+                .and_then(|()| file.sync_all())
+                .map_err(with_path(path))?;
         }
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(at(path)(error)),
+        Err(error) => return Err(with_path(path)(error)),
     }
     let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    Ok(Validator { name, public_key: read_key(path)?.public() })
+    Ok(ValidatorInfo { name, public_key: read_key(path)?.verifying_key() })
 }
 
 pub fn read_key(path: &Path) -> Result<SigningKey, String> {
-    let secret = fs::read_to_string(path).map_err(at(path))?.trim().parse();
+    let secret = fs::read_to_string(path).map_err(with_path(path))?.trim().parse();
     let Hex(secret) =
-        secret.map_err(|fault| at(path)(format!("{fault}; `weir keygen` makes a key")))?;
+        secret.map_err(|error| with_path(path)(format!("{error}; `weir keygen` makes a key")))?;
     Ok(SigningKey::from_secret(secret))
 }
 
-pub fn read_list(path: &Path) -> Result<Validators, String> {
-    Validators::from_json(&fs::read(path).map_err(at(path))?).map_err(at(path))
+pub fn read_validators(path: &Path) -> Result<ValidatorSet, String> {
+    ValidatorSet::from_json(&fs::read(path).map_err(with_path(path))?).map_err(with_path(path))
 }
 
 /// The file has the old list or the new one, never a part.
-pub fn write_list(path: &Path, validators: Vec<Validator>) -> Result<(), String> {
-    let validators = Validators::new(validators).map_err(at(path))?;
-    let text = serde_json::to_string_pretty(&validators).map_err(at(path))? + "\n";
-    let new = path.with_added_extension("new");
-    fs::write(&new, text).and_then(|()| fs::rename(new, path)).map_err(at(path))
+pub fn write_validators(path: &Path, validators: Vec<ValidatorInfo>) -> Result<(), String> {
+    let validators = ValidatorSet::new(validators).map_err(with_path(path))?;
+    let text = serde_json::to_string_pretty(&validators).map_err(with_path(path))? + "\n";
+    let temp_path = path.with_added_extension("new");
+    fs::write(&temp_path, text).and_then(|()| fs::rename(temp_path, path)).map_err(with_path(path))
 }
 
 /// Puts the name of a file before what is wrong with it.
-pub fn at<E: Display>(path: &Path) -> impl Fn(E) -> String {
-    move |fault| format!("{}: {fault}", path.display())
+pub fn with_path<E: Display>(path: &Path) -> impl Fn(E) -> String {
+    move |error| format!("{}: {error}", path.display())
 }

@@ -20,7 +20,7 @@ pub struct ManArguments {
 }
 
 /// Shows a page on a terminal as `man` does, if there are both.
-fn show(page: &[u8]) -> bool {
+fn show_in_pager(page: &[u8]) -> bool {
     if !std::io::stdout().is_terminal() {
         return false;
     }
@@ -42,7 +42,7 @@ pub fn run(arguments: &ManArguments, mut weir: Command) -> ExitCode {
             Some(command) => command.clone(),
             None => {
                 let names: Vec<&str> = weir.get_subcommands().map(Command::get_name).collect();
-                complain!("error: there is no command `{name}`; there are {}", names.join(", "));
+                errln!("error: there is no command `{name}`; there are {}", names.join(", "));
                 return ExitCode::from(2);
             }
         },
@@ -50,10 +50,10 @@ pub fn run(arguments: &ManArguments, mut weir: Command) -> ExitCode {
     // Into memory first: a reader that has seen enough is no error.
     let mut text = Vec::new();
     if let Err(error) = Man::new(page).render(&mut text) {
-        complain!("error: the page cannot be made: {error}");
+        errln!("error: the page cannot be made: {error}");
         return ExitCode::FAILURE;
     }
-    if !show(&text) {
+    if !show_in_pager(&text) {
         let _ = std::io::stdout().write_all(&text);
     }
     ExitCode::SUCCESS

@@ -1,7 +1,7 @@
 //! The command line: the only reader of flags and environment. One file for each command.
 
 /// Prints a line. A reader that has gone, such as `head`, is no error: `println!` would panic.
-macro_rules! say {
+macro_rules! outln {
     ($($text:tt)*) => {{
         use std::io::Write as _;
         let _ = writeln!(std::io::stdout(), $($text)*);
@@ -9,7 +9,7 @@ macro_rules! say {
 }
 
 /// The same on standard error.
-macro_rules! complain {
+macro_rules! errln {
     ($($text:tt)*) => {{
         use std::io::Write as _;
         let _ = writeln!(std::io::stderr(), $($text)*);
@@ -27,12 +27,12 @@ mod generate;
 mod key;
 mod keygen;
 mod man;
-mod picture;
 mod replay;
 mod report;
 mod serve;
 mod simulate;
 mod solve;
+mod sparsity_plot;
 mod text;
 mod verify_certificate;
 
@@ -71,7 +71,7 @@ enum Command {
 pub fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
-        Err(error) => return refuse(&error),
+        Err(error) => return handle_parse_error(&error),
     };
     match cli.command {
         Command::Serve(arguments) => serve::run(&arguments),
@@ -92,10 +92,13 @@ pub fn main() -> ExitCode {
 }
 
 /// Answers what cannot be parsed, and `--help`.
-fn refuse(error: &clap::Error) -> ExitCode {
-    let is_for_programs = std::env::args_os().any(|argument| argument == "--json");
-    if error.use_stderr() && is_for_programs {
-        return fail(Form::Json, &error.render().to_string().trim_start_matches("error: ").trim());
+fn handle_parse_error(error: &clap::Error) -> ExitCode {
+    let wants_json = std::env::args_os().any(|argument| argument == "--json");
+    if error.use_stderr() && wants_json {
+        return fail(
+            OutputFormat::Json,
+            &error.render().to_string().trim_start_matches("error: ").trim(),
+        );
     }
     // Where nobody reads any more, nobody misses it.
     let _ = error.print();
@@ -104,23 +107,23 @@ fn refuse(error: &clap::Error) -> ExitCode {
 
 /// How a command tells what it has to tell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum OutputFormat {
     Text,
     /// One document on standard output, also where something is wrong.
     Json,
 }
 
-impl Form {
-    fn of(json: bool) -> Self {
+impl OutputFormat {
+    fn from_json_flag(json: bool) -> Self {
         if json { Self::Json } else { Self::Text }
     }
 }
 
 /// Says that the input is at fault, which is exit code 2.
-fn fail(form: Form, error: &dyn Display) -> ExitCode {
-    match form {
-        Form::Text => complain!("error: {error}"),
-        Form::Json => say!("{}", serde_json::json!({ "error": error.to_string() })),
+fn fail(format: OutputFormat, error: &dyn Display) -> ExitCode {
+    match format {
+        OutputFormat::Text => errln!("error: {error}"),
+        OutputFormat::Json => outln!("{}", serde_json::json!({ "error": error.to_string() })),
     }
     ExitCode::from(2)
 }

@@ -8,9 +8,9 @@ use std::process::ExitCode;
 use clap::Args;
 use owo_colors::{OwoColorize, Stream, Style};
 
-use crate::cli::simulate::{describe, read, write_trace};
+use crate::cli::simulate::{describe_violation, read_scenario, write_output};
 use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::world;
+use crate::simulation::runner;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -45,53 +45,60 @@ pub struct ReplayArguments {
 /// Runs the world and prints what is asked for.
 pub fn run(arguments: &ReplayArguments) -> ExitCode {
     let path = &arguments.scenario;
-    let outcome = read(path).and_then(|scenario| {
-        world::run(&scenario, arguments.seed)
+    let outcome = read_scenario(path).and_then(|scenario| {
+        runner::run(&scenario, arguments.seed)
             .map_err(|error| format!("{}: {error}", path.display()))
     });
-    let told = outcome.and_then(|outcome| {
+    let result = outcome.and_then(|outcome| {
         let mut text = String::new();
-        for line in
-            outcome.trace.lines().filter_map(Line::read).filter(|line| arguments.wants(line))
+        for line in outcome
+            .trace
+            .lines()
+            .filter_map(TraceLine::parse)
+            .filter(|line| arguments.matches(line))
         {
             line.write(&mut text);
         }
-        write_trace(&text, None).map(|()| outcome)
+        write_output(&text, None).map(|()| outcome)
     });
-    match told {
+    match result {
         Ok(outcome) => {
-            outcome.findings.violations.iter().for_each(|found| complain!("{}", describe(found)));
+            outcome
+                .findings
+                .violations
+                .iter()
+                .for_each(|violation| errln!("{}", describe_violation(violation)));
             ExitCode::from(u8::from(!outcome.findings.violations.is_empty()))
         }
         Err(message) => {
-            complain!("error: {message}");
+            errln!("error: {message}");
             ExitCode::from(2)
         }
     }
 }
 
 /// One line of a trace.
-struct Line<'t> {
+struct TraceLine<'t> {
     microseconds: f64,
-    who: &'t str,
-    what: &'t str,
+    source: &'t str,
+    event: &'t str,
 }
 
-impl<'t> Line<'t> {
-    fn read(line: &'t str) -> Option<Self> {
+impl<'t> TraceLine<'t> {
+    fn parse(line: &'t str) -> Option<Self> {
         let (time, rest) = line.split_once(" µs  ")?;
-        let (who, what) = rest.split_once(' ')?;
-        Some(Self { microseconds: time.trim().parse().ok()?, who, what: what.trim_start() })
+        let (source, event) = rest.split_once(' ')?;
+        Some(Self { microseconds: time.trim().parse().ok()?, source, event: event.trim_start() })
     }
 
     fn write(&self, text: &mut String) {
-        let style = match self.who {
+        let style = match self.source {
             "fault" | "memory" => Style::new().red(),
-            who if who.starts_with("client") => Style::new().cyan(),
+            source if source.starts_with("client") => Style::new().cyan(),
             _ => Style::new().dimmed(),
         };
-        let Self { microseconds, who, what } = self;
-        let rest = format!("{who:<18} {what}");
+        let Self { microseconds, source, event } = self;
+        let rest = format!("{source:<18} {event}");
         let rest = rest.if_supports_color(Stream::Stdout, |rest| rest.style(style));
         writeln!(text, "{:>12.3} ms  {rest}", microseconds / 1e3)
             .expect("writing to a string cannot fail");
@@ -99,18 +106,18 @@ impl<'t> Line<'t> {
 }
 
 impl ReplayArguments {
-    fn wants(&self, line: &Line) -> bool {
-        let is_of = |name: &String| {
-            let parts = line.who.split('/').chain(line.what.split(' '));
+    fn matches(&self, line: &TraceLine) -> bool {
+        let matches_source = |name: &String| {
+            let parts = line.source.split('/').chain(line.event.split(' '));
             parts.into_iter().any(|part| part == name)
         };
         // A frame has its number before it.
-        let mut words = line.what.split([' ', ':']).filter(|word| !word.starts_with('#'));
+        let mut words = line.event.split([' ', ':']).filter(|word| !word.starts_with('#'));
         let kind = words.next().unwrap_or_default();
-        let is_kind = |wanted: &String| kind.contains(wanted.as_str());
-        let at = line.microseconds / 1e6;
-        (self.source.is_empty() || self.source.iter().any(is_of))
-            && (self.kind.is_empty() || self.kind.iter().any(is_kind))
-            && (self.from.0.as_secs_f64()..=self.to.0.as_secs_f64()).contains(&at)
+        let matches_kind = |pattern: &String| kind.contains(pattern.as_str());
+        let seconds = line.microseconds / 1e6;
+        (self.source.is_empty() || self.source.iter().any(matches_source))
+            && (self.kind.is_empty() || self.kind.iter().any(matches_kind))
+            && (self.from.0.as_secs_f64()..=self.to.0.as_secs_f64()).contains(&seconds)
     }
 }

@@ -10,13 +10,13 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::simulate::{report, write_trace};
-use crate::cli::text::{grouped, seconds, table};
+use crate::cli::simulate::{report, write_output};
+use crate::cli::text::{format_count, format_duration, table};
 use crate::ids::SessionId;
 use crate::runtime::moment::Moment;
-use crate::runtime::recording::{Note, RecordedLine};
-use crate::simulation::chronicle::{Chronicle, Told};
+use crate::runtime::recording::{RecordedEvent, RecordedLine};
 use crate::simulation::duration::ScenarioDuration;
+use crate::simulation::report::{ReportBuilder, ReportData};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -48,10 +48,10 @@ pub struct ReportArguments {
 /// Reads the recording, writes the page and says how long clients waited. Exit code 2 where the recording cannot
 /// be read or the page not be written.
 pub fn run(arguments: &ReportArguments) -> ExitCode {
-    match write(arguments) {
+    match write_report(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
-            complain!("error: {message}");
+            errln!("error: {message}");
             ExitCode::from(2)
         }
     }
@@ -60,109 +60,110 @@ pub fn run(arguments: &ReportArguments) -> ExitCode {
 /// What is known of the recording as a whole.
 #[derive(Default)]
 struct Summary {
-    begun: String,
+    started_at: String,
     is_full: bool,
     sessions: BTreeMap<SessionId, String>,
     last: Moment,
 }
 
-fn write(arguments: &ReportArguments) -> Result<(), String> {
+fn write_report(arguments: &ReportArguments) -> Result<(), String> {
     let path = &arguments.recording;
     let output = arguments.output.clone().unwrap_or_else(|| path.with_extension("html"));
     if output == *path {
         return Err(format!("{} would take the place of the recording", output.display()));
     }
-    let (summary, told) = read(arguments)?;
+    let (summary, data) = read_recording(arguments)?;
     let elapsed = summary.last.since(Moment::default());
-    let page = report::filled(&json!({
+    let page = report::fill_template(&json!({
         "name": path.file_name().map(|name| name.to_string_lossy()),
-        "recorded": summary.begun,
+        "recorded": summary.started_at,
         "is_full": summary.is_full,
         "sessions": summary.sessions.len(),
         "from": arguments.from.0.min(elapsed).as_secs_f64() * 1e6,
         "elapsed": elapsed.as_secs_f64() * 1e6,
         "violations": [],
         "invariants": [],
-        "told": told,
+        "data": data,
     }));
     fs::write(&output, page).map_err(|error| format!("{}: {error}", output.display()))?;
     let sessions = match summary.sessions.len() {
         1 => "1 session".to_owned(),
-        count => format!("{} sessions", grouped(count)),
+        count => format!("{} sessions", format_count(count)),
     };
     let text = format!(
         "{sessions} in {} from {} on{}\n{}page: {}\n",
-        seconds(elapsed),
-        summary.begun,
+        format_duration(elapsed),
+        summary.started_at,
         if summary.is_full { "; then the recording was full" } else { "" },
-        latencies(&told),
+        latency_table(&data),
         output.display(),
     );
-    write_trace(&text, None)
+    write_output(&text, None)
 }
 
-fn read(arguments: &ReportArguments) -> Result<(Summary, Told), String> {
+fn read_recording(arguments: &ReportArguments) -> Result<(Summary, ReportData), String> {
     let path = &arguments.recording;
-    let at = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let mut lines = BufReader::new(File::open(path).map_err(|error| at(&error))?);
-    let (mut chronicle, mut summary) = (Chronicle::default(), Summary::default());
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let mut lines = BufReader::new(File::open(path).map_err(|error| with_path(&error))?);
+    let (mut builder, mut summary) = (ReportBuilder::default(), Summary::default());
     let mut text = String::new();
     for number in 1.. {
         text.clear();
-        let read = lines.read_line(&mut text).map_err(|error| at(&error))?;
+        let read_recording = lines.read_line(&mut text).map_err(|error| with_path(&error))?;
         // What a server has not written to its end yet is for the next report.
-        if read == 0 || !text.ends_with('\n') {
+        if read_recording == 0 || !text.ends_with('\n') {
             break;
         }
-        let line: RecordedLine = serde_json::from_str(&text)
-            .map_err(|error| fault(path, number, &format!("no line of a recording: {error}")))?;
-        let since = line.at().since(Moment::default());
-        match &line.note {
-            Note::RecordingStarted { wall, .. } => summary.begun.clone_from(wall),
-            _ if number == 1 => return Err(fault(path, 1, "no recording begins like this")),
-            _ if arguments.to.as_ref().is_some_and(|to| since > to.0) => break,
-            Note::RecordingFull => summary.is_full = true,
-            Note::SessionOpened { session, .. } => {
+        let line: RecordedLine = serde_json::from_str(&text).map_err(|error| {
+            line_error(path, number, &format!("no line of a recording: {error}"))
+        })?;
+        let offset = line.at().since(Moment::default());
+        match &line.event {
+            RecordedEvent::RecordingStarted { wall, .. } => summary.started_at.clone_from(wall),
+            _ if number == 1 => return Err(line_error(path, 1, "no recording begins like this")),
+            _ if arguments.to.as_ref().is_some_and(|to| offset > to.0) => break,
+            RecordedEvent::RecordingFull => summary.is_full = true,
+            RecordedEvent::SessionOpened { session, .. } => {
                 let name = session.to_string()[..8].to_owned();
                 summary.sessions.insert(*session, name);
             }
             // Lives are told from their beginning on.
-            Note::SessionEnded { .. } => {}
-            _ if since < arguments.from.0 => continue,
+            RecordedEvent::SessionEnded { .. } => {}
+            _ if offset < arguments.from.0 => continue,
             _ => {}
         }
         summary.last = summary.last.max(line.at());
-        chronicle.follow_recorded(&line);
+        builder.record_line(&line);
     }
-    if summary.begun.is_empty() {
-        return Err(at(&"nothing was recorded"));
+    if summary.started_at.is_empty() {
+        return Err(with_path(&"nothing was recorded"));
     }
     let from = Moment::default().after(arguments.from.0).min(summary.last);
-    let told = chronicle.told(from, summary.last, &summary.sessions);
-    Ok((summary, told))
+    let data = builder.build(from, summary.last, &summary.sessions);
+    Ok((summary, data))
 }
 
-fn fault(path: &Path, line: usize, what: &str) -> String {
-    format!("{}:{line}: {what}", path.display())
+fn line_error(path: &Path, line: usize, message: &str) -> String {
+    format!("{}:{line}: {message}", path.display())
 }
 
 /// How long clients waited, by what for.
-fn latencies(told: &Told) -> String {
-    if told.latencies.is_empty() {
+fn latency_table(data: &ReportData) -> String {
+    if data.latencies.is_empty() {
         return String::new();
     }
     let mut table = table(["", "times", "median", "99 %", "longest", "promised", "kept"]);
-    let time = |microseconds: f64| seconds(Duration::from_secs_f64(microseconds / 1e6));
-    for latency in &told.latencies {
-        let at = |percentile| latency.at(percentile).map_or_else(String::new, time);
+    let time = |microseconds: f64| format_duration(Duration::from_secs_f64(microseconds / 1e6));
+    for latency in &data.latencies {
+        let quantile = |percentile| latency.percentile(percentile).map_or_else(String::new, time);
         table.add_row([
             latency.operation.to_owned(),
-            grouped(latency.count as usize),
-            at(50.0),
-            at(99.0),
-            at(100.0),
+            format_count(latency.count as usize),
+            quantile(50.0),
+            quantile(99.0),
+            quantile(100.0),
             time(latency.maximum),
-            format!("{:.1} %", latency.kept),
+            format!("{:.1} %", latency.achieved_percent),
         ]);
     }
     format!("{table}\n")

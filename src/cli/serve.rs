@@ -2,8 +2,8 @@
 
 mod access;
 mod agents;
-mod keeping;
-mod validating;
+mod persistence;
+mod validator;
 
 use std::io::{self, IsTerminal};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -25,11 +25,11 @@ use crate::cli::address::{parse_address, parse_host};
 use crate::cli::bytes::parse_bytes;
 use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::serve::access::AccessArguments;
-use crate::cli::serve::keeping::KeepingArguments;
-use crate::http::server::{HttpConfig, Running, bind, listen, serve_at};
-use crate::http::transport::tls::Tls;
+use crate::cli::serve::persistence::PersistenceArguments;
+use crate::http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
+use crate::http::transport::tls::TlsAcceptor;
 use crate::ids::NodeId;
-use crate::node::{Node, Restoration};
+use crate::node::{Node, RestoreSummary};
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::links::tls::TlsLinks;
@@ -106,9 +106,9 @@ pub struct ServeArguments {
     #[command(flatten)]
     limits: LimitArguments,
     #[command(flatten)]
-    keeping: KeepingArguments,
+    persistence: PersistenceArguments,
     #[command(flatten)]
-    validating: validating::ValidatingArguments,
+    validator: validator::ValidatorArguments,
 }
 
 #[derive(Debug, Args)]
@@ -161,37 +161,44 @@ struct LimitArguments {
 
 impl ServeArguments {
     /// The settings of the node and of the server on a machine with `cores` cores.
-    fn settings(&self, cores: usize) -> (NodeConfig, HttpConfig) {
+    fn configs(&self, cores: usize) -> (NodeConfig, HttpConfig) {
         let Self {
-            access, limits, keeping, http_threads, workers, cors_origin, allow_host, ..
+            access,
+            limits,
+            persistence,
+            http_threads,
+            workers,
+            cors_origin,
+            allow_host,
+            ..
         } = self;
         let defaults = NodeConfig::for_cores(cores);
         let node = NodeConfig {
             workers: workers.unwrap_or(defaults.workers),
             heavy_workers: workers.unwrap_or(defaults.heavy_workers),
             max_running_sessions: limits.max_sessions,
-            streams_max: limits.max_streams,
-            session_idle_max: limits.max_idle,
-            parkable_after: limits.evictable_after,
+            max_streams: limits.max_streams,
+            session_idle_timeout: limits.max_idle,
+            evictable_after: limits.evictable_after,
             max_memory_bytes: limits.max_memory,
-            copies_bytes_max: self.validating.max_replica_memory,
-            history_bytes_max: usize::try_from(limits.history_size).unwrap_or(usize::MAX),
+            max_replica_bytes: self.validator.max_replica_memory,
+            max_history_bytes: usize::try_from(limits.history_size).unwrap_or(usize::MAX),
             stall_timeout: limits.stall_timeout,
-            session_duration_max: limits.max_session_duration,
+            max_session_duration: limits.max_session_duration,
             ended_session_retention: limits.retention,
             heartbeat_interval: limits.heartbeat,
             drain_timeout: limits.drain_timeout,
-            durability: keeping.durability(),
-            linger: keeping.linger,
+            durability: persistence.durability(),
+            linger: persistence.linger,
             ..defaults
         };
         let defaults = HttpConfig::new(self.address(), cores);
-        let body_bytes_max = usize::try_from(limits.max_body).unwrap_or(usize::MAX);
-        let bodies_bytes_max = usize::try_from(limits.max_body_memory).unwrap_or(usize::MAX);
+        let max_body_bytes = usize::try_from(limits.max_body).unwrap_or(usize::MAX);
+        let max_total_body_bytes = usize::try_from(limits.max_body_memory).unwrap_or(usize::MAX);
         let http = HttpConfig {
             threads: http_threads.map_or(defaults.threads, usize::from),
-            body_bytes_max,
-            bodies_bytes_max: bodies_bytes_max.max(body_bytes_max),
+            max_body_bytes,
+            max_total_body_bytes: max_total_body_bytes.max(max_body_bytes),
             keep_alive: limits.keep_alive,
             cors_origins: cors_origin.clone(),
             allowed_hosts: allow_host.clone(),
@@ -207,24 +214,23 @@ impl ServeArguments {
         self.port.map_or(self.bind, |port| (Ipv4Addr::LOCALHOST, port).into())
     }
 
-    fn tls(&self) -> Result<Option<Arc<Tls>>, ExitCode> {
+    fn tls(&self) -> Result<Option<Arc<TlsAcceptor>>, ExitCode> {
         let files = self.tls_cert.as_deref().zip(self.tls_key.as_deref());
-        let read = files.map(|(certificate, key)| Tls::read(certificate, key).map(Arc::new));
-        read.transpose().map_err(|fault| {
-            complain!("weir: HTTPS cannot be spoken: {fault}");
-            complain!(
-                "      name a certificate with --tls-cert and its private key with --tls-key"
-            );
+        let read = files
+            .map(|(certificate, key)| TlsAcceptor::from_pem_files(certificate, key).map(Arc::new));
+        read.transpose().map_err(|error| {
+            errln!("weir: HTTPS cannot be spoken: {error}");
+            errln!("      name a certificate with --tls-cert and its private key with --tls-key");
             ExitCode::from(2)
         })
     }
 
     fn recording(&self) -> Result<Option<Recording>, ExitCode> {
-        let begun =
+        let recording =
             self.record.as_deref().map(|path| Recording::create(path, Clock::system().wall()));
-        begun.transpose().map_err(|error| {
-            complain!("weir: nothing can be recorded there: {error}");
-            complain!("      name another file with --record");
+        recording.transpose().map_err(|error| {
+            errln!("weir: nothing can be recorded there: {error}");
+            errln!("      name another file with --record");
             ExitCode::from(2)
         })
     }
@@ -235,11 +241,11 @@ const DEFAULT_LOG: &str =
     "weir=warn,weir::http::access=info,weir::http::transport::tls=info,actix_http::h2=off,error";
 
 /// Logs to standard error what `WEIR_LOG` asks for, such as `info,weir=debug`.
-fn start_log() -> Result<(), ExitCode> {
+fn init_logging() -> Result<(), ExitCode> {
     let filter = std::env::var("WEIR_LOG").unwrap_or_else(|_| DEFAULT_LOG.to_owned());
     let filter: Targets = filter.parse().map_err(|error| {
-        complain!("weir: WEIR_LOG={filter} cannot be read: {error}");
-        complain!("      name levels as in WEIR_LOG=info,weir=debug");
+        errln!("weir: WEIR_LOG={filter} cannot be read: {error}");
+        errln!("      name levels as in WEIR_LOG=info,weir=debug");
         ExitCode::from(2)
     })?;
     // Where nobody reads the log any more, it would panic over that.
@@ -253,12 +259,12 @@ fn start_log() -> Result<(), ExitCode> {
 
 /// Serves until a signal; exit code 0 after a drain, 2 when the address cannot be had.
 pub fn run(arguments: &ServeArguments) -> ExitCode {
-    if let Err(code) = start_log() {
+    if let Err(code) = init_logging() {
         return code;
     }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let (mut node, mut http) = arguments.settings(cores);
-    match arguments.agents.as_deref().map(agents::read).transpose() {
+    let (mut node, mut http) = arguments.configs(cores);
+    match arguments.agents.as_deref().map(agents::read_roster).transpose() {
         Ok(agents) => node.agents = agents,
         Err(code) => return code,
     }
@@ -267,16 +273,16 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         Ok(tls) => http.tls = tls,
         Err(code) => return code,
     }
-    let keys = match arguments.validating.keys() {
+    let keys = match arguments.validator.keys() {
         Ok(keys) => keys,
-        Err(fault) => {
-            complain!("weir: {fault}");
+        Err(error) => {
+            errln!("weir: {error}");
             return ExitCode::from(2);
         }
     };
     let cannot_listen = |error: io::Error| {
-        complain!("weir: cannot listen on {address}: {error}");
-        complain!("      try another address with --bind, such as --bind 127.0.0.1:0");
+        errln!("weir: cannot listen on {address}: {error}");
+        errln!("      try another address with --bind, such as --bind 127.0.0.1:0");
         ExitCode::from(2)
     };
     let socket = match bind(http.bind) {
@@ -288,7 +294,7 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         // Before anything is announced, so that no signal finds us deaf.
         let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
         let (Ok(terminate), Ok(interrupt)) = signals else {
-            complain!("weir: signals cannot be received here");
+            errln!("weir: signals cannot be received here");
             return ExitCode::FAILURE;
         };
         // A file that may not grow is an error of that write, and would end the process otherwise.
@@ -296,12 +302,12 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         let bound = socket.local_addr().ok().and_then(|bound| bound.as_socket());
         let (port, bound) = (http.bind.port(), bound.unwrap_or(http.bind));
         let links = Arc::new(TlsLinks::generate());
-        let mut storage = match arguments.keeping.open(
+        let mut storage = match arguments.persistence.open_storage(
             port,
             bound,
             http.tls.is_some(),
             links.key(),
-            node.session_duration_max,
+            node.max_session_duration,
         ) {
             Ok(storage) => storage,
             Err(code) => return code,
@@ -313,7 +319,7 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             }
             http.links = Some(links);
         } else if keys.is_some() {
-            complain!("weir: validators meet at a Redis: name it with --store redis://HOST");
+            errln!("weir: validators meet at a Redis: name it with --store redis://HOST");
             return ExitCode::from(2);
         }
         let authenticator = arguments.access.authenticator(bound, storage.as_deref_mut());
@@ -332,17 +338,17 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
             return code;
         }
         let warnings = node.store_warnings();
-        let running = match serve_at(socket, &http, node) {
-            Ok(running) => running,
+        let server = match serve_on_socket(socket, &http, node) {
+            Ok(server) => server,
             Err(error) => return cannot_listen(error),
         };
-        announce(&running, &http);
+        print_banner(&server, &http);
         for warning in warnings {
-            complain!("weir: warning: {warning}");
+            errln!("weir: warning: {warning}");
         }
-        let served = pin!(until_signal(running, terminate, interrupt));
-        let orphaned = pin!(orphaned(arguments.parent));
-        match select(served, orphaned).await {
+        let served = pin!(serve_until_signal(server, terminate, interrupt));
+        let parent_exited = pin!(wait_for_parent_exit(arguments.parent));
+        match select(served, parent_exited).await {
             Either::Left((code, _)) => code,
             // Nobody is left who would listen to the end of a stream.
             Either::Right(_) => ExitCode::SUCCESS,
@@ -355,65 +361,69 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
 
 /// Goes on with what was kept, before anybody can ask for it.
 async fn restore(node: &Node) -> Result<(), ExitCode> {
-    let Restoration { restored, parked, expired, failed, cut_short } =
+    let RestoreSummary { restored, evicted, expired, failed, truncated } =
         node.restore().await.map_err(|error| {
-            complain!("weir: {error}");
+            errln!("weir: {error}");
             ExitCode::FAILURE
         })?;
     let failed = failed.len();
-    if restored + parked + expired + failed > 0 {
+    if restored + evicted + expired + failed > 0 {
         // The log says what is wrong with each.
-        complain!(
+        errln!(
             "weir: sessions that go on: {restored}, expired: {expired}, \
              not readable and left in the store: {failed}"
         );
     }
-    for session in cut_short {
-        complain!(
+    for session in truncated {
+        errln!(
             "weir: warning: what was written last of session {session} is not whole and was left out"
         );
     }
-    if parked > 0 {
-        complain!(
-            "weir: {parked} sessions stay in the store for now, and go on when they are wanted"
+    if evicted > 0 {
+        errln!(
+            "weir: {evicted} sessions stay in the store for now, and go on when they are wanted"
         );
     }
     Ok(())
 }
 
-fn announce(running: &Running, http: &HttpConfig) {
-    let (address, scheme) = (running.address, if http.tls.is_some() { "https" } else { "http" });
-    say!("weir listens on {scheme}://{address}");
+fn print_banner(server: &RunningServer, http: &HttpConfig) {
+    let (address, scheme) = (server.address, if http.tls.is_some() { "https" } else { "http" });
+    outln!("weir listens on {scheme}://{address}");
     if http.authenticator.is_none() {
-        say!(
+        outln!(
             "try: curl -N {scheme}://{address}/api/v1/solve-stream -H 'content-type: application/json' \
              -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}'"
         );
     }
-    let is_in_the_clear = http.tls.is_none() && http.proxies.is_empty();
-    if http.authenticator.is_some() && is_in_the_clear && !address.ip().is_loopback() {
-        complain!(
+    let is_plaintext = http.tls.is_none() && http.proxies.is_empty();
+    if http.authenticator.is_some() && is_plaintext && !address.ip().is_loopback() {
+        errln!(
             "weir: warning: keys and systems travel in the clear: name a certificate with --tls-cert and --tls-key"
         );
     }
 }
 
 /// Drains at the first signal, gives up at the second.
-async fn until_signal(running: Running, mut terminate: Signal, mut interrupt: Signal) -> ExitCode {
+async fn serve_until_signal(
+    server: RunningServer,
+    mut terminate: Signal,
+    mut interrupt: Signal,
+) -> ExitCode {
     next_signal(&mut terminate, &mut interrupt).await;
-    complain!("weir: draining; a second signal ends at once");
-    let drained = pin!(running.drain());
-    let again = pin!(next_signal(&mut terminate, &mut interrupt));
-    match select(drained, again).await {
+    errln!("weir: draining; a second signal ends at once");
+    let drained = pin!(server.drain());
+    let second_signal = pin!(next_signal(&mut terminate, &mut interrupt));
+    match select(drained, second_signal).await {
         Either::Left((Ok(0), _)) => ExitCode::SUCCESS,
         Either::Left((Ok(not_durable), _)) => {
-            complain!(
+            errln!(
                 "weir: the store has failed: of {not_durable} sessions the latest changes are lost"
             );
             ExitCode::FAILURE
         }
         Either::Left((Err(error), _)) => {
-            complain!("weir: the server failed: {error}");
+            errln!("weir: the server failed: {error}");
             ExitCode::FAILURE
         }
         Either::Right(_) => ExitCode::FAILURE,
@@ -421,7 +431,7 @@ async fn until_signal(running: Running, mut terminate: Signal, mut interrupt: Si
 }
 
 /// Comes when `parent` is no longer the parent of this process, however it ended; never without one.
-async fn orphaned(parent: Option<u32>) {
+async fn wait_for_parent_exit(parent: Option<u32>) {
     let Some(parent) = parent else { return std::future::pending().await };
     let clock = Clock::system();
     while parent_id() == parent {

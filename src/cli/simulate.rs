@@ -13,11 +13,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use crate::cli::text::seconds;
+use crate::cli::text::format_duration;
 use crate::simulation::findings::Violation;
+use crate::simulation::runner::{self, RunOutcome};
 use crate::simulation::scenario::Scenario;
-use crate::simulation::world::{self, WorldOutcome};
-use sweep::Seeds;
+use sweep::SeedRange;
 
 const EXAMPLES: &str = "\
 Exit codes:
@@ -26,9 +26,9 @@ Exit codes:
   2  the scenario cannot be read or built
 
 Examples:
-  weir simulate scenarios/client_leaves.yaml --seed 1
-  weir simulate scenarios/client_leaves.yaml --seed 1 --trace once.txt
-  weir simulate scenarios/client_leaves.yaml --seed 1 | cmp - once.txt && echo the same bytes
+  weir simulate scenarios/client_disconnect.yaml --seed 1
+  weir simulate scenarios/client_disconnect.yaml --seed 1 --trace once.txt
+  weir simulate scenarios/client_disconnect.yaml --seed 1 | cmp - once.txt && echo the same bytes
   weir simulate scenarios/crash.yaml --report crash.html
   weir simulate scenarios/mixed_faults.yaml --seeds 1..1000
   weir simulate --schema > scenario.schema.json";
@@ -48,7 +48,7 @@ pub struct SimulateArguments {
     seed: u64,
     /// Run a world for each of these seeds, on all cores, and tell only what did not hold
     #[arg(long, value_name = "FIRST..LAST", conflicts_with_all = ["seed", "trace"])]
-    seeds: Option<Seeds>,
+    seeds: Option<SeedRange>,
     /// Write the trace to this file instead of standard output
     #[arg(long, value_name = "OUT")]
     trace: Option<PathBuf>,
@@ -62,84 +62,83 @@ pub struct SimulateArguments {
 
 /// Runs the scenario and reports.
 pub fn run(arguments: &SimulateArguments) -> ExitCode {
-    let judged = match (&arguments.scenario, arguments.seeds) {
-        (None, _) => write_trace(&Scenario::schema(), None).map(|()| true),
+    let result = match (&arguments.scenario, arguments.seeds) {
+        (None, _) => write_output(&Scenario::schema(), None).map(|()| true),
         (Some(path), Some(seeds)) => {
-            read(path).and_then(|scenario| sweep::run(&scenario, path, seeds))
+            read_scenario(path).and_then(|scenario| sweep::run(&scenario, path, seeds))
         }
-        (Some(path), None) => simulate(arguments, path).map(|outcome| is_sound(&outcome)),
+        (Some(path), None) => simulate(arguments, path).map(|outcome| has_passed(&outcome)),
     };
-    match judged {
+    match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(message) => {
-            complain!("error: {message}");
+            errln!("error: {message}");
             ExitCode::from(2)
         }
     }
 }
 
-fn is_sound(outcome: &WorldOutcome) -> bool {
+fn has_passed(outcome: &RunOutcome) -> bool {
     outcome.findings.violations.is_empty()
 }
 
-pub(super) fn read(path: &Path) -> Result<Scenario, String> {
-    let at = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = fs::read_to_string(path).map_err(|error| at(&error))?;
-    let scenario = Scenario::from_yaml(&text).map_err(|error| at(&error))?;
-    Ok(scenario.in_folder(path.parent().unwrap_or(Path::new(""))))
+pub(super) fn read_scenario(path: &Path) -> Result<Scenario, String> {
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let text = fs::read_to_string(path).map_err(|error| with_path(&error))?;
+    let scenario = Scenario::from_yaml(&text).map_err(|error| with_path(&error))?;
+    Ok(scenario.with_base_dir(path.parent().unwrap_or(Path::new(""))))
 }
 
-fn simulate(arguments: &SimulateArguments, path: &Path) -> Result<WorldOutcome, String> {
-    let scenario = read(path)?;
-    let at = |error| format!("{}: {error}", path.display());
+fn simulate(arguments: &SimulateArguments, path: &Path) -> Result<RunOutcome, String> {
+    let scenario = read_scenario(path)?;
+    let with_path = |error| format!("{}: {error}", path.display());
     let outcome = match &arguments.report {
-        None => world::run(&scenario, arguments.seed).map_err(at)?,
+        None => runner::run(&scenario, arguments.seed).map_err(with_path)?,
         Some(page) => {
-            let (outcome, told) = world::run_reported(&scenario, arguments.seed).map_err(at)?;
-            let text = report::page(&scenario, path, arguments.seed, &outcome, &told);
+            let (outcome, data) =
+                runner::run_with_report(&scenario, arguments.seed).map_err(with_path)?;
+            let text = report::render(&scenario, path, arguments.seed, &outcome, &data);
             fs::write(page, text).map_err(|error| format!("{}: {error}", page.display()))?;
             outcome
         }
     };
-    write_trace(&outcome.trace, arguments.trace.as_deref())?;
+    write_output(&outcome.trace, arguments.trace.as_deref())?;
     let violations = &outcome.findings.violations;
-    violations.iter().for_each(|violation| complain!("{}", describe(violation)));
-    complain!("{}", story(&scenario.name, arguments.seed, &outcome));
+    violations.iter().for_each(|violation| errln!("{}", describe_violation(violation)));
+    errln!("{}", summary(&scenario.name, arguments.seed, &outcome));
     Ok(outcome)
 }
 
 /// What happened, in one sentence.
-fn story(name: &str, seed: u64, outcome: &WorldOutcome) -> String {
+fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
     let clients = match outcome.clients_done == outcome.clients {
         true => format!("all {} clients came to their end", outcome.clients),
         false => {
             format!("{} of {} clients came to their end", outcome.clients_done, outcome.clients)
         }
     };
-    let held = match outcome.findings.violations.len() {
+    let verdict = match outcome.findings.violations.len() {
         0 => "all that must hold did".to_owned(),
         1 => "one thing that must hold did not".to_owned(),
-        more => format!("{more} things that must hold did not"),
+        count => format!("{count} things that must hold did not"),
     };
     format!(
-        "{name}, seed {seed}: {clients} in {} of simulated time, and {held} (trace {}).",
-        seconds(outcome.elapsed),
+        "{name}, seed {seed}: {clients} in {} of simulated time, and {verdict} (trace {}).",
+        format_duration(outcome.elapsed),
         &blake3::hash(outcome.trace.as_bytes()).to_hex()[..16]
     )
 }
 
-pub(super) fn describe(violation: &Violation) -> String {
-    let Violation { invariant, who, detail } = violation;
-    format!("{invariant} does not hold for {who}: {detail}\n  {}", invariant.sentence())
+pub(super) fn describe_violation(violation: &Violation) -> String {
+    let Violation { invariant, source: subject, detail } = violation;
+    format!("{invariant} does not hold for {subject}: {detail}\n  {}", invariant.description())
 }
 
-pub(super) fn write_trace(trace: &str, path: Option<&Path>) -> Result<(), String> {
+pub(super) fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {
     match path {
-        Some(path) => {
-            fs::write(path, trace).map_err(|error| format!("{}: {error}", path.display()))
-        }
-        None => match std::io::stdout().write_all(trace.as_bytes()) {
+        Some(path) => fs::write(path, text).map_err(|error| format!("{}: {error}", path.display())),
+        None => match std::io::stdout().write_all(text.as_bytes()) {
             // A reader such as `head` that has seen enough is no error.
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
                 Err(format!("standard output: {error}"))

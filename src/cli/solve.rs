@@ -1,7 +1,7 @@
 //! `weir solve`: reads a system from files, drives an engine over it and reports. Exit code 0 when
 //! converged, 1 when not, 2 when the input or an option is at fault.
 
-mod drive;
+mod driver;
 mod entries;
 mod input;
 mod output;
@@ -19,16 +19,16 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use signal_hook::flag;
 use weir_formats::edge_table::EdgeTableError;
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::entries::InquiryFault;
-use weir_solver::advanced::{Mode, OptionFault, SolverExt};
+use weir_solver::advanced::entries::EntrySolveError;
+use weir_solver::advanced::{Mode, OptionError, SolverExt};
 use weir_solver::{ErrorKind, MethodName, Options, PreconditionerName, Solver, Sweep};
 
 use crate::cli::duration::parse_duration;
-use crate::cli::{Form, fail};
+use crate::cli::{OutputFormat, fail};
 use crate::runtime::clock::Clock;
 use crate::runtime::system_files::{FileError, read_vector};
 
-use drive::{Limits, drive};
+use driver::{Limits, drive};
 use input::{Input, NetworkArguments};
 use output::{check_writable, write_solution};
 use progress::ProgressDisplay;
@@ -85,10 +85,10 @@ pub struct SolveArguments {
 #[command(next_help_heading = "Solve options")]
 struct OptionArguments {
     /// How to solve; hybrid chooses from the analysis, says why, and changes its mind when stuck
-    #[arg(short, long, value_name = "NAME", default_value = "hybrid", ignore_case = true, value_parser = names(MethodName::ALL.map(MethodName::as_str)).try_map(|name| name.parse::<MethodName>()))]
+    #[arg(short, long, value_name = "NAME", default_value = "hybrid", ignore_case = true, value_parser = name_parser(MethodName::ALL.map(MethodName::as_str)).try_map(|name| name.parse::<MethodName>()))]
     method: MethodName,
     /// Preconditioner [default: what suits the method and the system]
-    #[arg(short, long, value_name = "NAME", ignore_case = true, value_parser = names(PreconditionerName::ALL.map(PreconditionerName::as_str)).try_map(|name| name.parse::<PreconditionerName>()))]
+    #[arg(short, long, value_name = "NAME", ignore_case = true, value_parser = name_parser(PreconditionerName::ALL.map(PreconditionerName::as_str)).try_map(|name| name.parse::<PreconditionerName>()))]
     preconditioner: Option<PreconditionerName>,
     /// Relative: how small the residual must be, as a whole and in every row
     #[arg(short, long, value_name = "NUMBER", default_value = "1e-8")]
@@ -103,7 +103,7 @@ struct OptionArguments {
     #[arg(long, value_name = "NUMBER", default_value_t = Options::default().damping)]
     damping: f64,
     /// Order in which gauss_seidel visits the rows
-    #[arg(long, value_name = "NAME", default_value = "forward", ignore_case = true, value_parser = names(Sweep::ALL.map(Sweep::as_str)).try_map(|name| name.parse::<Sweep>()))]
+    #[arg(long, value_name = "NAME", default_value = "forward", ignore_case = true, value_parser = name_parser(Sweep::ALL.map(Sweep::as_str)).try_map(|name| name.parse::<Sweep>()))]
     sweep: Sweep,
     /// Basis length of gmres between restarts, 1 to 1000
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().restart)]
@@ -123,13 +123,13 @@ struct EntriesArguments {
     #[arg(long, value_name = "I,J,…", value_delimiter = ',', conflicts_with_all = ["method", "preconditioner", "tolerance", "max_iterations", "damping", "sweep", "restart", "output", "initial_guess"])]
     entries: Vec<usize>,
     /// Each entry's bound shall be at most this part of the entry
-    #[arg(long, value_name = "NUMBER", default_value = "1e-3", requires = "entries", value_parser = entries::part)]
+    #[arg(long, value_name = "NUMBER", default_value = "1e-3", requires = "entries", value_parser = entries::parse_relative_accuracy)]
     accuracy: f64,
     /// Each entry's bound shall be at most this, whatever the entry is
-    #[arg(long, value_name = "NUMBER", requires = "entries", conflicts_with = "accuracy", value_parser = entries::size)]
+    #[arg(long, value_name = "NUMBER", requires = "entries", conflicts_with = "accuracy", value_parser = entries::parse_absolute_accuracy)]
     absolute_accuracy: Option<f64>,
     /// Let bounds hold with this probability, such as 0.99, where that is cheaper [default: proven]
-    #[arg(long, value_name = "NUMBER", requires = "entries", value_parser = entries::confidence)]
+    #[arg(long, value_name = "NUMBER", requires = "entries", value_parser = entries::parse_confidence)]
     confidence: Option<f64>,
     /// Of the draws behind a confidence
     #[arg(long, value_name = "NUMBER", default_value_t = 0, requires = "entries")]
@@ -140,7 +140,7 @@ struct EntriesArguments {
 }
 
 /// Names in any case.
-fn names<const N: usize>(all: [&'static str; N]) -> impl TypedValueParser<Value = String> {
+fn name_parser<const N: usize>(all: [&'static str; N]) -> impl TypedValueParser<Value = String> {
     PossibleValuesParser::new(all).map(|name| name.to_ascii_lowercase())
 }
 
@@ -164,60 +164,60 @@ impl OptionArguments {
 
 /// What the person who started weir has to mend.
 #[derive(Debug, thiserror::Error)]
-enum BadInput {
+enum InputError {
     #[error(transparent)]
     File(#[from] FileError),
-    #[error("{}", flags(.0))]
-    Options(Vec<OptionFault>),
+    #[error("{}", format_option_errors(.0))]
+    Options(Vec<OptionError>),
     #[error("{0}")]
-    Guess(weir_solver::Error),
+    InitialGuess(weir_solver::Error),
     #[error("{}: {source}", path.display())]
     Network { path: PathBuf, source: EdgeTableError },
     #[error("--ground and --inject are for a table of edges (.csv), and {} is none", path.display())]
-    NoNetwork { path: PathBuf },
+    NotANetwork { path: PathBuf },
     #[error("the currents of a network are named with --inject, not in a file")]
-    RhsOfNetwork,
+    RhsWithNetwork,
     #[error(
         "nothing is fed into the network; name a node and a current, such as --inject battery=1"
     )]
-    NothingInjected,
+    NoInjection,
     #[error("--entries is for matrices; a network is solved for all its nodes")]
-    EntriesOfNetwork,
+    EntriesWithNetwork,
     #[error("cannot write {}: {source}", path.display())]
     Output { path: PathBuf, source: std::io::Error },
     #[error("--entries {entry}: the system has {order} unknowns, counted from 0")]
     NoSuchEntry { entry: usize, order: usize },
-    #[error("--entries takes at most {most} entries, found {found}; solve the system instead")]
-    TooManyEntries { most: usize, found: usize },
+    #[error("--entries takes at most {max} entries, found {found}; solve the system instead")]
+    TooManyEntries { max: usize, found: usize },
     #[error("{0}")]
-    Unanswerable(InquiryFault),
+    EntryQuery(EntrySolveError),
     #[error(
         "standard input can be read once; name a file for all but one of A, b and --initial-guess"
     )]
-    OneStandardInput,
+    StdinConflict,
     #[error("--json and --output - both want standard output; give --output a file")]
-    TwoDocuments,
+    StdoutConflict,
 }
 
 /// The members' names as flags.
-fn flags(faults: &[OptionFault]) -> String {
-    let named = faults.iter().map(|fault| {
-        let flag = match fault.member {
+fn format_option_errors(errors: &[OptionError]) -> String {
+    let messages = errors.iter().map(|error| {
+        let flag = match error.field {
             "max_memory_bytes" => "memory-limit".to_owned(),
-            member => member.replace('_', "-"),
+            field => field.replace('_', "-"),
         };
-        format!("--{flag} must be {}, found {}", fault.expected, fault.found)
+        format!("--{flag} must be {}, found {}", error.expected, error.found)
     });
-    named.collect::<Vec<_>>().join("; ")
+    messages.collect::<Vec<_>>().join("; ")
 }
 
 impl SolveArguments {
     /// At most one of the files that are read is `-`.
-    fn check_standard_input(&self) -> Result<(), BadInput> {
-        let read = [Some(&self.matrix), self.rhs.as_ref(), self.options.initial_guess.as_ref()];
-        match read.into_iter().flatten().filter(|path| *path == Path::new("-")).count() {
+    fn check_stdin(&self) -> Result<(), InputError> {
+        let inputs = [Some(&self.matrix), self.rhs.as_ref(), self.options.initial_guess.as_ref()];
+        match inputs.into_iter().flatten().filter(|path| *path == Path::new("-")).count() {
             0 | 1 => Ok(()),
-            _ => Err(BadInput::OneStandardInput),
+            _ => Err(InputError::StdinConflict),
         }
     }
 }
@@ -230,48 +230,50 @@ pub fn run(arguments: &SolveArguments) -> ExitCode {
     match solve(arguments) {
         Ok(report) if report.converged => ExitCode::SUCCESS,
         Ok(_) => ExitCode::from(1),
-        Err(bad_input) => fail(Form::of(arguments.json), &bad_input),
+        Err(error) => fail(OutputFormat::from_json_flag(arguments.json), &error),
     }
 }
 
-fn solve(arguments: &SolveArguments) -> Result<Report, BadInput> {
+fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
     let options = arguments.options.solve_options();
-    let faults = options.faults();
-    if !faults.is_empty() {
-        return Err(BadInput::Options(faults));
+    let errors = options.errors();
+    if !errors.is_empty() {
+        return Err(InputError::Options(errors));
     }
     let to_stdout = arguments.output.as_deref() == Some(Path::new("-"));
     if to_stdout && arguments.json {
-        return Err(BadInput::TwoDocuments);
+        return Err(InputError::StdoutConflict);
     }
     if let Some(path) = arguments.output.as_deref().filter(|_| !to_stdout) {
         check_writable(path)?;
     }
-    arguments.check_standard_input()?;
+    arguments.check_stdin()?;
     let clock = Clock::system();
     let mut timing = Timing::start(&clock);
     let Input { system, rhs, network } = arguments.read_input()?;
     let guess = arguments.options.initial_guess.as_deref();
     let guess = guess.map(|path| read_vector(path, system.order())).transpose()?;
     timing.read = timing.lap();
-    let analysis = Analysis::of(&system);
+    let analysis = Analysis::new(&system);
     timing.analyze = timing.lap();
-    let mut report = Report::of_input(&arguments.matrix, &rhs, &system, &analysis, &options);
-    match Solver::open(system, analysis, guess, options, Mode::Once) {
+    let mut report = Report::new(&arguments.matrix, &rhs, &system, &analysis, &options);
+    match Solver::with_analysis(system, analysis, guess, options, Mode::Once) {
         Ok(mut solver) => {
             timing.setup = timing.lap();
             let mut display = ProgressDisplay::start(&mut solver, &clock);
-            let limits =
-                Limits { time: arguments.options.time_budget, interrupted: on_interrupt() };
-            let driven = drive(&mut solver, &limits, &clock, &mut display);
+            let limits = Limits {
+                time: arguments.options.time_budget,
+                interrupted: register_interrupt_flag(),
+            };
+            let outcome = drive(&mut solver, &limits, &clock, &mut display);
             display.finish();
-            timing.setup += driven.set_up;
-            timing.iterate = driven.iterate;
-            report.note_run(&driven, &mut solver);
+            timing.setup += outcome.setup;
+            timing.iterate = outcome.iterate;
+            report.record_run(&outcome, &mut solver);
             report.finish(timing);
             let mut x = solver.x();
             if let Some(network) = network {
-                report.note_network(network, &mut x);
+                report.record_network(network, &mut x);
             }
             if let Some(path) = &arguments.output {
                 write_solution(path, &report, &x)?;
@@ -280,28 +282,28 @@ fn solve(arguments: &SolveArguments) -> Result<Report, BadInput> {
         }
         // The options themselves were checked above.
         Err(error) if error.kind() == ErrorKind::InvalidOptions => {
-            return Err(BadInput::Guess(error));
+            return Err(InputError::InitialGuess(error));
         }
-        Err(refusal) => {
-            report.note_refusal(&refusal);
+        Err(error) => {
+            report.record_rejection(&error);
             report.finish(timing);
         }
     }
-    show(&report, arguments.json, to_stdout);
+    print_report(&report, arguments.json, to_stdout);
     Ok(report)
 }
 
 /// The report goes to standard output unless the solution does.
-fn show(report: &Report, json: bool, solution_on_stdout: bool) {
+fn print_report(report: &Report, json: bool, solution_on_stdout: bool) {
     let text = if json { report.to_json() } else { report.to_text() };
     match solution_on_stdout {
-        true => complain!("{text}"),
-        false => say!("{text}"),
+        true => errln!("{text}"),
+        false => outln!("{text}"),
     }
 }
 
 /// Ctrl-C sets the flag; a second one ends the process, as it does where nobody listens.
-fn on_interrupt() -> Arc<AtomicBool> {
+fn register_interrupt_flag() -> Arc<AtomicBool> {
     let flag = Arc::new(AtomicBool::new(false));
     let (signal, code) = (signal_hook::consts::SIGINT, 130);
     // Where a signal cannot be had, it does what it always does.

@@ -5,11 +5,11 @@ use std::time::Duration;
 use comfy_table::{CellAlignment, Table, presets};
 
 /// `1234567` as `1,234,567`.
-pub fn grouped(number: usize) -> String {
+pub fn format_count(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -18,12 +18,12 @@ pub fn grouped(number: usize) -> String {
 }
 
 /// Three significant digits with the unit that suits: `412 µs`, `1.25 ms`, `31.0 s`.
-pub fn seconds(duration: Duration) -> String {
-    let seconds = duration.as_secs_f64();
-    let (value, unit) = match seconds {
-        below if below < 1e-3 => (seconds * 1e6, "µs"),
-        below if below < 1.0 => (seconds * 1e3, "ms"),
-        _ => (seconds, "s"),
+pub fn format_duration(duration: Duration) -> String {
+    let format_duration = duration.as_secs_f64();
+    let (value, unit) = match format_duration {
+        below if below < 1e-3 => (format_duration * 1e6, "µs"),
+        below if below < 1.0 => (format_duration * 1e3, "ms"),
+        _ => (format_duration, "s"),
     };
     let decimals = match value {
         below if below < 10.0 => 2,
@@ -34,7 +34,7 @@ pub fn seconds(duration: Duration) -> String {
 }
 
 /// Seven significant digits, with an exponent only where many zeros would stand: `2.4`, `1.066667`, `2e-9`.
-pub fn significant(number: f64) -> String {
+pub fn format_float(number: f64) -> String {
     let rounded: f64 = format!("{number:.6e}").parse().unwrap_or(number);
     match rounded.abs() {
         0.0 => "0".to_owned(),
@@ -60,12 +60,12 @@ mod tests {
     #[test]
     fn digits_are_grouped_by_three() {
         for (number, text) in [(0, "0"), (999, "999"), (1_000, "1,000"), (1_234_567, "1,234,567")] {
-            assert_eq!(grouped(number), text);
+            assert_eq!(format_count(number), text);
         }
     }
 
     #[test]
-    fn small_and_large_numbers_keep_their_digits() {
+    fn floats_have_seven_significant_digits() {
         for (number, text) in [
             (4.3999999999999995, "4.4"),
             (0.0, "0"),
@@ -74,16 +74,16 @@ mod tests {
             (10_000_000.0, "10000000"),
             (1.0 / 3e12, "3.333333e-13"),
         ] {
-            assert_eq!(significant(number), text);
+            assert_eq!(format_float(number), text);
         }
     }
 
     #[test]
-    fn times_get_the_unit_that_suits() {
+    fn durations_use_a_suitable_unit() {
         for (nanoseconds, text) in
             [(0, "0.00 µs"), (1_234, "1.23 µs"), (412_000, "412 µs"), (31_000_000_000, "31.0 s")]
         {
-            assert_eq!(seconds(Duration::from_nanos(nanoseconds)), text);
+            assert_eq!(format_duration(Duration::from_nanos(nanoseconds)), text);
         }
     }
 }

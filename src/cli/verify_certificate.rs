@@ -12,11 +12,11 @@ use weir_formats::matrix_market::MatrixMarketError;
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{LinearSystem, Replica, assemble};
 
-use super::keygen::{at, read_list};
-use super::{Form, fail};
+use super::keygen::{read_validators, with_path};
+use super::{OutputFormat, fail};
 use crate::protocol::certificate::{Certificate, Statement, matrix_digest, vector_digest};
 use crate::protocol::solve::{SolveRequest, invalid_system};
-use crate::protocol::validators::Validators;
+use crate::protocol::validators::ValidatorSet;
 use crate::runtime::system_files::read_matrix_file;
 
 const EXAMPLES: &str = "\
@@ -61,99 +61,103 @@ pub struct VerifyArguments {
 }
 
 /// What the files hold.
-struct Given {
+struct Inputs {
     certificate: Certificate,
-    validators: Validators,
+    validators: ValidatorSet,
     solution: Option<Vec<f64>>,
     matrix: Option<CsrMatrix>,
     vector: Option<Vec<f64>>,
 }
 
 pub fn run(arguments: &VerifyArguments) -> ExitCode {
-    let given = match arguments.read() {
-        Ok(Some(given)) => given,
+    let inputs = match arguments.read() {
+        Ok(Some(inputs)) => inputs,
         Ok(None) => {
-            say!("not certified: too few validators have signed");
+            outln!("not certified: too few validators have signed");
             return ExitCode::FAILURE;
         }
-        Err(fault) => return fail(Form::Text, &fault),
+        Err(error) => return fail(OutputFormat::Text, &error),
     };
-    let mut misfits = given.misfits();
-    misfits.extend(arguments.unmet(&given.certificate.statement));
-    if misfits.is_empty() {
-        given.describe();
+    let mut mismatches = inputs.mismatches();
+    mismatches.extend(arguments.unmet_requirements(&inputs.certificate.statement));
+    if mismatches.is_empty() {
+        inputs.print_summary();
         return ExitCode::SUCCESS;
     }
-    misfits.iter().for_each(|misfit| say!("not certified: {misfit}"));
+    mismatches.iter().for_each(|mismatch| outln!("not certified: {mismatch}"));
     ExitCode::FAILURE
 }
 
 impl VerifyArguments {
-    fn read(&self) -> Result<Option<Given>, String> {
+    fn read(&self) -> Result<Option<Inputs>, String> {
         let Some(certificate) = read_certificate(&self.certificate)? else { return Ok(None) };
-        let read_numbers = |path| read_numbers(path, certificate.statement.unknowns as usize);
-        Ok(Some(Given {
-            validators: read_list(&self.validators)?,
-            solution: self.solution.as_deref().map(read_numbers).transpose()?,
+        let read_vector = |path| read_vector(path, certificate.statement.unknowns as usize);
+        Ok(Some(Inputs {
+            validators: read_validators(&self.validators)?,
+            solution: self.solution.as_deref().map(read_vector).transpose()?,
             matrix: self.matrix.as_deref().map(read_matrix).transpose()?,
-            vector: self.vector.as_deref().map(read_numbers).transpose()?,
+            vector: self.vector.as_deref().map(read_vector).transpose()?,
             certificate,
         }))
     }
 
     /// What the flags ask of a statement in vain.
-    fn unmet(&self, statement: &Statement) -> impl Iterator<Item = String> {
+    fn unmet_requirements(&self, statement: &Statement) -> impl Iterator<Item = String> {
         let Statement { relative_residual_bound: bound, nonce, .. } = statement;
-        let loose = self.tolerance.filter(|tolerance| !(..=*tolerance).contains(bound));
-        let loose = loose.map(|tolerance| {
+        let too_loose = self.tolerance.filter(|tolerance| !(..=*tolerance).contains(bound));
+        let too_loose = too_loose.map(|tolerance| {
             format!("the relative residual may be {bound:e}, which is above {tolerance:e}")
         });
-        let other = self.nonce.as_ref().filter(|wanted| *wanted != nonce);
-        loose
-            .into_iter()
-            .chain(other.map(|wanted| format!("expected the nonce {wanted:?}, found {nonce:?}")))
+        let wrong_nonce = self.nonce.as_ref().filter(|expected| *expected != nonce);
+        too_loose.into_iter().chain(
+            wrong_nonce.map(|expected| format!("expected the nonce {expected:?}, found {nonce:?}")),
+        )
     }
 }
 
-impl Given {
-    fn misfits(&self) -> Vec<String> {
+impl Inputs {
+    fn mismatches(&self) -> Vec<String> {
         let Self { certificate, validators, solution, matrix, vector } = self;
         let statement = &certificate.statement;
-        let mut misfits: Vec<_> =
-            certificate.check(validators).err().iter().map(ToString::to_string).collect();
-        let of_numbers = |numbers: &Vec<f64>| (numbers.len(), vector_digest(numbers));
-        for (what, found, named) in [
+        let mut mismatches: Vec<_> =
+            certificate.verify(validators).err().iter().map(ToString::to_string).collect();
+        let fingerprint = |numbers: &Vec<f64>| (numbers.len(), vector_digest(numbers));
+        for (label, found, expected) in [
             (
                 "the x in the certificate",
-                certificate.x.as_deref().map(of_numbers),
+                certificate.x.as_deref().map(fingerprint),
                 statement.solution_digest,
             ),
-            ("the solution", solution.as_ref().map(of_numbers), statement.solution_digest),
+            ("the solution", solution.as_ref().map(fingerprint), statement.solution_digest),
             (
                 "the matrix",
                 matrix.as_ref().map(|it| (it.rows(), matrix_digest(it))),
                 statement.matrix_digest,
             ),
-            ("the vector", vector.as_ref().map(of_numbers), statement.vector_digest),
+            ("the vector", vector.as_ref().map(fingerprint), statement.vector_digest),
         ] {
             let (unknowns, version) = (statement.unknowns, statement.system_version.0);
             match found {
                 Some((rows, _)) if rows as u64 != unknowns => {
-                    misfits.push(format!(
-                        "{what} has {rows} rows, and the certified system has {unknowns}"
+                    mismatches.push(format!(
+                        "{label} has {rows} rows, and the certified system has {unknowns}"
                     ));
                 }
-                Some((_, found)) if found != named => {
-                    misfits.push(format!("{what} is not that of version {version}: expected the digest {named}, found {found}"));
+                Some((_, found)) if found != expected => {
+                    mismatches.push(format!("{label} is not that of version {version}: expected the digest {expected}, found {found}"));
                 }
                 Some(_) | None => {}
             }
         }
-        if misfits.is_empty() { self.false_bound().into_iter().collect() } else { misfits }
+        if mismatches.is_empty() {
+            self.check_residual_bound().into_iter().collect()
+        } else {
+            mismatches
+        }
     }
 
     /// Whoever has all three need not believe the validators.
-    fn false_bound(&self) -> Option<String> {
+    fn check_residual_bound(&self) -> Option<String> {
         let system = LinearSystem::new(self.matrix.clone()?, self.vector.clone()?).ok()?;
         let found = Replica::from(system).residual_bounds(self.x()?);
         (!self.certificate.statement.covers(found)).then(|| {
@@ -168,17 +172,17 @@ impl Given {
         self.solution.as_ref().or(self.certificate.x.as_ref().map(Arc::as_ref))
     }
 
-    fn describe(&self) {
+    fn print_summary(&self) {
         let Certificate { statement, signatures, .. } = &self.certificate;
         let mut signers: Vec<&str> = signatures.iter().map(|it| it.validator.as_str()).collect();
         signers.sort_unstable();
-        say!(
+        outln!(
             "certified   by {} of {} validators: {}",
             signers.len(),
             self.validators.all().len(),
             signers.join(", ")
         );
-        say!(
+        outln!(
             "session     {}, version {}, {} unknowns",
             statement.session_id,
             statement.system_version.0,
@@ -187,18 +191,18 @@ impl Given {
         // Three digits, and still upper bounds.
         let [norm, relative] =
             [statement.residual_norm_bound, statement.relative_residual_bound].map(|it| it * 1.006);
-        say!("residual    at most {norm:.2e}, relative {relative:.2e}");
+        outln!("residual    at most {norm:.2e}, relative {relative:.2e}");
         if !statement.nonce.is_empty() {
-            say!("nonce       {:?}", statement.nonce);
+            outln!("nonce       {:?}", statement.nonce);
         }
-        for (what, is_given) in [
+        for (label, is_given) in [
             ("solution", self.x().is_some()),
             ("matrix", self.matrix.is_some()),
             ("vector", self.vector.is_some()),
         ] {
             match is_given {
-                true => say!("{what:<12}fits"),
-                false => say!("{what:<12}not compared: name it with --{what}"),
+                true => outln!("{label:<12}fits"),
+                false => outln!("{label:<12}not compared: name it with --{label}"),
             }
         }
     }
@@ -208,66 +212,70 @@ impl Given {
 fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
     /// Other answers of a server.
     #[derive(Deserialize)]
-    struct Answer {
+    struct Response {
         certificate: Option<Certificate>,
         certified: Option<bool>,
         detail: Option<String>,
         statement: Option<Statement>,
         x: Option<serde::de::IgnoredAny>,
     }
-    let text = fs::read(path).map_err(at(path))?;
-    match serde_json::from_slice(&text).map_err(at(path))? {
-        Answer { statement: Some(_), .. } => serde_json::from_slice(&text).map_err(at(path)),
-        Answer { certificate: Some(certificate), x: None, .. } => Ok(Some(certificate)),
-        Answer { detail: Some(detail), .. } => {
-            Err(at(path)(format!("expected a certificate, found the problem {detail:?}")))
+    let text = fs::read(path).map_err(with_path(path))?;
+    match serde_json::from_slice(&text).map_err(with_path(path))? {
+        Response { statement: Some(_), .. } => {
+            serde_json::from_slice(&text).map_err(with_path(path))
         }
-        Answer { certified: Some(false), .. } => Ok(None),
-        Answer { .. } => Err(at(path)("expected a certificate, with `statement` and `signatures`")),
+        Response { certificate: Some(certificate), x: None, .. } => Ok(Some(certificate)),
+        Response { detail: Some(detail), .. } => {
+            Err(with_path(path)(format!("expected a certificate, found the problem {detail:?}")))
+        }
+        Response { certified: Some(false), .. } => Ok(None),
+        Response { .. } => {
+            Err(with_path(path)("expected a certificate, with `statement` and `signatures`"))
+        }
     }
 }
 
 fn read_matrix(path: &Path) -> Result<CsrMatrix, String> {
     if path.extension().is_none_or(|extension| extension != "json") {
-        return Ok(read_matrix_file(path).map_err(|fault| fault.to_string())?.into_parts().0);
+        return Ok(read_matrix_file(path).map_err(|error| error.to_string())?.into_parts().0);
     }
-    let mut text = fs::read(path).map_err(at(path))?;
+    let mut text = fs::read(path).map_err(with_path(path))?;
     if text.trim_ascii_start().starts_with(b"[") {
         text = [br#"{"vector": [], "matrix": "#, &text[..], b"}"].concat();
     }
     let matrix = SolveRequest::from_json(&text).and_then(|request| {
-        let SolveRequest { rows, cols, arrays, places, .. } = request;
-        assemble(rows, cols, arrays).map_err(|faults| invalid_system(&places, faults))
+        let SolveRequest { rows, cols, arrays, pointers: locations, .. } = request;
+        assemble(rows, cols, arrays).map_err(|errors| invalid_system(&locations, errors))
     });
-    matrix.map_err(|problem| at(path)(problem.detail))
+    matrix.map_err(|problem| with_path(path)(problem.detail))
 }
 
 /// Binary numbers have no header, and may begin with any byte. So they are tried last.
-fn read_numbers(path: &Path, unknowns: usize) -> Result<Vec<f64>, String> {
-    let bytes = fs::read(path).map_err(at(path))?;
-    parse_numbers(path, &bytes, unknowns).or_else(|fault| match bytes.as_chunks() {
+fn read_vector(path: &Path, unknowns: usize) -> Result<Vec<f64>, String> {
+    let bytes = fs::read(path).map_err(with_path(path))?;
+    parse_vector(path, &bytes, unknowns).or_else(|error| match bytes.as_chunks() {
         (numbers, []) if numbers.len() == unknowns => {
             Ok(numbers.iter().copied().map(f64::from_le_bytes).collect())
         }
-        _ => Err(fault),
+        _ => Err(error),
     })
 }
 
-fn parse_numbers(path: &Path, text: &[u8], unknowns: usize) -> Result<Vec<f64>, String> {
+fn parse_vector(path: &Path, text: &[u8], unknowns: usize) -> Result<Vec<f64>, String> {
     #[derive(Deserialize)]
     struct Solution {
         #[serde(alias = "vector")]
         x: Vec<f64>,
     }
     match text.trim_ascii_start().first() {
-        Some(b'[') => serde_json::from_slice(text).map_err(at(path)),
-        Some(b'{') => serde_json::from_slice(text).map(|Solution { x }| x).map_err(at(path)),
+        Some(b'[') => serde_json::from_slice(text).map_err(with_path(path)),
+        Some(b'{') => serde_json::from_slice(text).map(|Solution { x }| x).map_err(with_path(path)),
         _ => match read_rhs(text, unknowns) {
             // It can be read, and does not fit.
             Err(MatrixFileError::Text(MatrixMarketError::RhsShape { rows, cols: 1, .. })) => {
-                read_rhs(text, rows).map_err(at(path))
+                read_rhs(text, rows).map_err(with_path(path))
             }
-            read => read.map_err(at(path)),
+            read => read.map_err(with_path(path)),
         },
     }
 }

@@ -7,37 +7,37 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
 use csv::{ReaderBuilder, StringRecord, Trim};
-use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemFault};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
 
 /// The columns of a table, each by any of its names.
-const BEGINNINGS: [&str; 2] = ["from", "from_bus"];
-const ENDS: [&str; 2] = ["to", "to_bus"];
-const RESISTANCES: [&str; 5] = ["ohm", "ohms", "resistance", "x", "reactance"];
-const CONDUCTANCES: [&str; 3] = ["siemens", "conductance", "weight"];
+const FROM_COLUMNS: [&str; 2] = ["from", "from_bus"];
+const TO_COLUMNS: [&str; 2] = ["to", "to_bus"];
+const RESISTANCE_COLUMNS: [&str; 5] = ["ohm", "ohms", "resistance", "x", "reactance"];
+const CONDUCTANCE_COLUMNS: [&str; 3] = ["siemens", "conductance", "weight"];
 
 /// Why a table makes no network. Lines count from 1.
 #[derive(Debug, thiserror::Error)]
 pub enum EdgeTableError {
     #[error("{0}")]
-    Unreadable(#[from] csv::Error),
+    Csv(#[from] csv::Error),
     #[error(
         "the first line must name the columns `from`, `to` and `ohm` (or `siemens`), found `{found}`"
     )]
-    Columns { found: String },
+    MissingColumns { found: String },
     #[error("line {line}: expected {expected}, found `{found}`")]
-    Value { line: u64, expected: &'static str, found: String },
-    #[error("there is no node `{name}`{}", suggested(.like.as_deref()))]
-    NoSuchNode { name: String, like: Option<String> },
+    InvalidValue { line: u64, expected: &'static str, found: String },
+    #[error("there is no node `{name}`{}", format_suggestion(.suggestion.as_deref()))]
+    UnknownNode { name: String, suggestion: Option<String> },
     #[error("node `{name}` is grounded: what is fed into it goes straight to ground")]
-    FedIntoGround { name: String },
+    InjectionAtGround { name: String },
     #[error("every node is grounded, so nothing is left to solve")]
     AllGrounded,
     #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
-    NotASystem(Vec<SystemFault>),
+    InvalidSystem(Vec<SystemError>),
 }
 
-fn suggested(like: Option<&str>) -> String {
-    like.map(|like| format!("; did you mean `{like}`?")).unwrap_or_default()
+fn format_suggestion(suggestion: Option<&str>) -> String {
+    suggestion.map(|suggestion| format!("; did you mean `{suggestion}`?")).unwrap_or_default()
 }
 
 /// The nodes of a network in the order in which the table names them.
@@ -53,7 +53,7 @@ pub type Injection = (String, f64);
 
 /// The system of a network, whose unknowns are the nodes that are not grounded.
 #[derive(Debug)]
-pub struct NodeSystem {
+pub struct NodalSystem {
     pub system: LinearSystem,
     /// The unknown of each node; none for a grounded one.
     pub unknowns: Vec<Option<u32>>,
@@ -82,13 +82,13 @@ impl EdgeTable {
         let mut reader = reader.trim(Trim::All).delimiter(delimiter).from_reader(input);
         let columns = Columns::find(reader.headers()?)?;
         let mut table = Self::default();
-        let mut places = BTreeMap::<String, u32>::new();
+        let mut node_indices = BTreeMap::<String, u32>::new();
         for record in reader.records() {
             let record = record?;
             let line = record.position().map_or(0, csv::Position::line);
             if columns.ends.iter().any(|&end| record.get(end).is_none_or(str::is_empty)) {
                 let found = record.iter().collect::<Vec<_>>().join(",");
-                return Err(EdgeTableError::Value {
+                return Err(EdgeTableError::InvalidValue {
                     line,
                     expected: "the names of two nodes",
                     found,
@@ -96,13 +96,13 @@ impl EdgeTable {
             }
             let ends = columns.ends.map(|column| {
                 let name = record.get(column).unwrap_or_default();
-                if let Some(&place) = places.get(name) {
-                    return place;
+                if let Some(&index) = node_indices.get(name) {
+                    return index;
                 }
-                let place = table.nodes.len() as u32;
+                let index = table.nodes.len() as u32;
                 table.nodes.push(name.to_owned());
-                places.insert(name.to_owned(), place);
-                place
+                node_indices.insert(name.to_owned(), index);
+                index
             });
             let conductance = columns.conductance(&record, line)?;
             table.edges.push((ends[0], ends[1], conductance));
@@ -115,14 +115,14 @@ impl EdgeTable {
     ///
     /// # Errors
     /// A name that no edge has, or a system that cannot be solved by anybody.
-    pub fn system(
+    pub fn to_system(
         &self,
         grounds: &[String],
         injections: &[Injection],
-    ) -> Result<NodeSystem, EdgeTableError> {
+    ) -> Result<NodalSystem, EdgeTableError> {
         let mut is_grounded = vec![false; self.nodes.len()];
         for name in grounds {
-            is_grounded[self.place_of(name)?] = true;
+            is_grounded[self.node_index(name)?] = true;
         }
         let mut order = 0;
         let unknowns = is_grounded.iter().map(|&is_grounded| {
@@ -137,8 +137,8 @@ impl EdgeTable {
         }
         let mut rhs = vec![0.0; order as usize];
         for (name, current) in injections {
-            let Some(unknown) = unknowns[self.place_of(name)?] else {
-                return Err(EdgeTableError::FedIntoGround { name: name.clone() });
+            let Some(unknown) = unknowns[self.node_index(name)?] else {
+                return Err(EdgeTableError::InjectionAtGround { name: name.clone() });
             };
             rhs[unknown as usize] += current;
         }
@@ -158,39 +158,40 @@ impl EdgeTable {
             add(to, from, -conductance);
         }
         let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
-        let system = LinearSystem::assemble(order as usize, order as usize, arrays, rhs)
-            .map_err(EdgeTableError::NotASystem)?;
-        Ok(NodeSystem { system, unknowns })
+        let to_system = LinearSystem::assemble(order as usize, order as usize, arrays, rhs)
+            .map_err(EdgeTableError::InvalidSystem)?;
+        Ok(NodalSystem { system: to_system, unknowns })
     }
 
     /// What is fed into each unknown node beyond what leaves it along its edges, at these potentials. From differences of
     /// potentials, so that a small conductance counts beside a large one, which it does not in the matrix.
-    pub fn surplus(&self, unknowns: &[Option<u32>], fed: &[f64], x: &[f64]) -> Vec<f64> {
-        let mut surplus = fed.to_vec();
+    pub fn residual(&self, unknowns: &[Option<u32>], injections: &[f64], x: &[f64]) -> Vec<f64> {
+        let mut residual = injections.to_vec();
         let potential = |unknown: Option<u32>| unknown.map_or(0.0, |unknown| x[unknown as usize]);
         for &(from, to, conductance) in &self.edges {
             let ends = [from, to].map(|node| unknowns[node as usize]);
             let current = conductance * (potential(ends[0]) - potential(ends[1]));
-            for (end, leaving) in ends.into_iter().zip([current, -current]) {
-                end.into_iter().for_each(|unknown| surplus[unknown as usize] -= leaving);
+            for (end, outflow) in ends.into_iter().zip([current, -current]) {
+                end.into_iter().for_each(|unknown| residual[unknown as usize] -= outflow);
             }
         }
-        surplus
+        residual
     }
 
     /// Whether conductances differ so much that sums of them lose digits that count.
-    pub fn is_uneven(&self) -> bool {
+    pub fn is_badly_scaled(&self) -> bool {
         let conductances = self.edges.iter().map(|edge| edge.2).filter(|&value| value > 0.0);
         let (smallest, largest) = conductances
             .fold((f64::INFINITY, 0.0_f64), |(low, high), value| (low.min(value), high.max(value)));
         largest > 1e5 * smallest
     }
 
-    fn place_of(&self, name: &str) -> Result<usize, EdgeTableError> {
+    fn node_index(&self, name: &str) -> Result<usize, EdgeTableError> {
         self.nodes.iter().position(|node| node == name).ok_or_else(|| {
-            let likeness = |node: &&String| (1e3 * strsim::jaro_winkler(node, name)) as u32;
-            let like = self.nodes.iter().max_by_key(likeness).filter(|node| likeness(node) > 800);
-            EdgeTableError::NoSuchNode { name: name.to_owned(), like: like.cloned() }
+            let similarity = |node: &&String| (1e3 * strsim::jaro_winkler(node, name)) as u32;
+            let suggestion =
+                self.nodes.iter().max_by_key(similarity).filter(|node| similarity(node) > 800);
+            EdgeTableError::UnknownNode { name: name.to_owned(), suggestion: suggestion.cloned() }
         })
     }
 }
@@ -204,17 +205,20 @@ struct Columns {
 
 impl Columns {
     fn find(names: &StringRecord) -> Result<Self, EdgeTableError> {
-        let place = |wanted: &[&str]| {
-            names.iter().position(|name| wanted.iter().any(|one| one.eq_ignore_ascii_case(name)))
+        let find_column = |aliases: &[&str]| {
+            names
+                .iter()
+                .position(|name| aliases.iter().any(|alias| alias.eq_ignore_ascii_case(name)))
         };
-        let (resistance, conductance) = (place(&RESISTANCES), place(&CONDUCTANCES));
-        match (place(&BEGINNINGS), place(&ENDS), resistance.or(conductance)) {
+        let (resistance, conductance) =
+            (find_column(&RESISTANCE_COLUMNS), find_column(&CONDUCTANCE_COLUMNS));
+        match (find_column(&FROM_COLUMNS), find_column(&TO_COLUMNS), resistance.or(conductance)) {
             (Some(from), Some(to), Some(value)) => {
                 Ok(Self { ends: [from, to], value, is_resistance: resistance.is_some() })
             }
             _ => {
                 let found: String = names.iter().collect::<Vec<_>>().join(",");
-                Err(EdgeTableError::Columns { found: found.chars().take(80).collect() })
+                Err(EdgeTableError::MissingColumns { found: found.chars().take(80).collect() })
             }
         }
     }
@@ -225,12 +229,12 @@ impl Columns {
             true => "a resistance above 0; nodes without one between them are one node",
             false => "a conductance of 0 or more",
         };
-        let wrong = || EdgeTableError::Value { line, expected, found: text.to_owned() };
-        let value: f64 = text.replace(',', ".").parse().map_err(|_| wrong())?;
+        let invalid = || EdgeTableError::InvalidValue { line, expected, found: text.to_owned() };
+        let value: f64 = text.replace(',', ".").parse().map_err(|_| invalid())?;
         let conductance = if self.is_resistance { 1.0 / value } else { value };
-        let is_good =
+        let is_valid =
             conductance.is_finite() && conductance >= 0.0 && !(self.is_resistance && value <= 0.0);
-        is_good.then_some(conductance).ok_or_else(wrong)
+        is_valid.then_some(conductance).ok_or_else(invalid)
     }
 }
 
@@ -238,18 +242,18 @@ impl Columns {
 mod tests {
     use super::*;
 
-    fn faults(table: &str, grounds: &[&str], fed: &[(&str, f64)]) -> String {
+    fn error_message(table: &str, grounds: &[&str], injections: &[(&str, f64)]) -> String {
         let grounds: Vec<String> = grounds.iter().map(|&name| name.to_owned()).collect();
-        let fed: Vec<Injection> =
-            fed.iter().map(|&(name, amount)| (name.to_owned(), amount)).collect();
-        let system =
-            EdgeTable::read(table.as_bytes()).and_then(|table| table.system(&grounds, &fed));
+        let injections: Vec<Injection> =
+            injections.iter().map(|&(name, amount)| (name.to_owned(), amount)).collect();
+        let system = EdgeTable::read(table.as_bytes())
+            .and_then(|table| table.to_system(&grounds, &injections));
         system.unwrap_err().to_string()
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
-        for (table, grounds, fed, said) in [
+    fn errors_describe_the_problem() {
+        for (table, grounds, injections, expected) in [
             ("a,b,3\n", &[][..], &[][..], "must name the columns"),
             ("from,to,ohm\na,b,0\n", &[], &[], "line 2: expected a resistance above 0"),
             ("from,to,ohm\na,b,1\nb,c,x\n", &[], &[], "line 3"),
@@ -260,13 +264,13 @@ mod tests {
             ("from,to,ohm\na,,1\n", &[], &[], "line 2: expected the names of two nodes"),
             ("from,to,ohm\n#1,0,2\n", &["#1", "0"], &[], "every node"),
         ] {
-            let error = faults(table, grounds, fed);
-            assert!(error.contains(said), "{table:?}: {error}");
+            let error = error_message(table, grounds, injections);
+            assert!(error.contains(expected), "{table:?}: {error}");
         }
     }
 
     #[test]
-    fn tables_of_spreadsheets_are_read() {
+    fn reads_spreadsheet_csv_dialects() {
         let english = EdgeTable::read(&b"from,to,ohm\na,b,0.5\n"[..]).unwrap();
         let german = EdgeTable::read(&b"\xef\xbb\xbffrom_bus;to_bus;x\r\na;b;0,5\r\n"[..]).unwrap();
         assert_eq!(english, german);

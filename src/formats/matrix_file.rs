@@ -3,7 +3,7 @@
 
 use std::io::{BufRead, Cursor, Read};
 
-use crate::matrix_market::{self, MarketMatrix, MatrixMarketError, ReadLimits};
+use crate::matrix_market::{self, MatrixMarketError, RawMatrix, ReadLimits};
 use crate::numpy::{self, NumpyError};
 
 /// Why a file is not taken.
@@ -19,13 +19,10 @@ pub enum MatrixFileError {
 ///
 /// # Errors
 /// The first thing wrong.
-pub fn read_matrix(
-    input: impl BufRead,
-    limits: ReadLimits,
-) -> Result<MarketMatrix, MatrixFileError> {
-    match Opened::of(input)? {
-        Opened::Numpy(file) => Ok(numpy::read_matrix(&file, limits).map_err(Box::new)?),
-        Opened::Text(text) => Ok(matrix_market::read_matrix(text, limits)?),
+pub fn read_matrix(input: impl BufRead, limits: ReadLimits) -> Result<RawMatrix, MatrixFileError> {
+    match DetectedFormat::detect(input)? {
+        DetectedFormat::Numpy(file) => Ok(numpy::read_matrix(&file, limits).map_err(Box::new)?),
+        DetectedFormat::Text(text) => Ok(matrix_market::read_matrix(text, limits)?),
     }
 }
 
@@ -34,38 +31,38 @@ pub fn read_matrix(
 /// # Errors
 /// The first thing wrong.
 pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixFileError> {
-    match Opened::of(input)? {
-        Opened::Numpy(file) => Ok(numpy::read_rhs(&file, order).map_err(Box::new)?),
-        Opened::Text(text) => Ok(matrix_market::read_rhs(text, order)?),
+    match DetectedFormat::detect(input)? {
+        DetectedFormat::Numpy(file) => Ok(numpy::read_rhs(&file, order).map_err(Box::new)?),
+        DetectedFormat::Text(text) => Ok(matrix_market::read_rhs(text, order)?),
     }
 }
 
 /// How many entries the matrix of a file announces, where it does so other than by its lines.
-pub fn entries_announced(file: &[u8]) -> Option<u64> {
-    numpy::entries_announced(file)
-        .or_else(|| Some(matrix_market::entries_announced(file)?.min(file.len()) as u64))
+pub fn declared_entries(file: &[u8]) -> Option<u64> {
+    numpy::declared_entries(file)
+        .or_else(|| Some(matrix_market::declared_entries(file)?.min(file.len()) as u64))
 }
 
-enum Opened<R> {
+enum DetectedFormat<R> {
     Numpy(Vec<u8>),
     Text(R),
 }
 
-impl<R: BufRead> Opened<R> {
+impl<R: BufRead> DetectedFormat<R> {
     /// Looks at the first bytes.
-    fn of(mut input: R) -> Result<Opened<impl BufRead>, MatrixMarketError> {
-        let broken =
+    fn detect(mut input: R) -> Result<DetectedFormat<impl BufRead>, MatrixMarketError> {
+        let io_error =
             |error: std::io::Error| MatrixMarketError::Io { line: 1, message: error.to_string() };
-        let mut start = vec![];
+        let mut prefix = vec![];
         input
             .by_ref()
             .take(numpy::ARRAY_MAGIC.len() as u64)
-            .read_to_end(&mut start)
-            .map_err(broken)?;
-        if numpy::is_numpy(&start) {
-            input.read_to_end(&mut start).map_err(broken)?;
-            return Ok(Opened::Numpy(start));
+            .read_to_end(&mut prefix)
+            .map_err(io_error)?;
+        if numpy::is_numpy(&prefix) {
+            input.read_to_end(&mut prefix).map_err(io_error)?;
+            return Ok(DetectedFormat::Numpy(prefix));
         }
-        Ok(Opened::Text(Cursor::new(start).chain(input)))
+        Ok(DetectedFormat::Text(Cursor::new(prefix).chain(input)))
     }
 }

@@ -15,9 +15,9 @@ mod write;
 
 use weir_solver::advanced::MatrixArrays;
 
-use crate::matrix_market::{MarketMatrix, ReadLimits};
+use crate::matrix_market::{RawMatrix, ReadLimits};
 pub use archive::Archive;
-pub use array::{Array, indices_of, numbers_of};
+pub use array::{Array, to_indices, to_values};
 pub use write::write_vector;
 
 /// How a file begins that this module reads.
@@ -29,20 +29,20 @@ pub const ARCHIVE_MAGIC: &[u8] = b"PK\x03\x04";
 pub enum NumpyError {
     #[error("the archive cannot be read: {message}")]
     Archive { message: String },
-    #[error("{}: {message}", named(array))]
+    #[error("{}: {message}", describe_array(array))]
     Malformed { array: String, message: String },
     /// Legal, and nothing that a system can be made of.
-    #[error("{}: {found} cannot be used; {instead}", named(array))]
-    Unsupported { array: String, found: String, instead: &'static str },
-    #[error("{}: expected {expected}, found {found}", named(array))]
+    #[error("{}: {found} cannot be used; {hint}", describe_array(array))]
+    Unsupported { array: String, found: String, hint: &'static str },
+    #[error("{}: expected {expected}, found {found}", describe_array(array))]
     Shape { array: String, expected: String, found: String },
-    #[error("the archive has no array `{array}`; {instead}")]
-    Missing { array: &'static str, instead: String },
+    #[error("the archive has no array `{array}`; {hint}")]
+    Missing { array: &'static str, hint: String },
     #[error("{found} {quantity}, the limit is {limit}")]
     TooLarge { quantity: &'static str, found: u64, limit: u64 },
 }
 
-fn named(array: &str) -> String {
+fn describe_array(array: &str) -> String {
     if array.is_empty() { "the array".to_owned() } else { format!("array `{array}`") }
 }
 
@@ -55,17 +55,17 @@ pub fn is_numpy(file: &[u8]) -> bool {
 ///
 /// # Errors
 /// The first thing wrong.
-pub fn read_matrix(file: &[u8], limits: ReadLimits) -> Result<MarketMatrix, NumpyError> {
+pub fn read_matrix(file: &[u8], limits: ReadLimits) -> Result<RawMatrix, NumpyError> {
     if file.starts_with(ARCHIVE_MAGIC) {
         return sparse::read(&Archive::open(file)?, limits);
     }
     let array = Array::read("", file)?;
     let &[rows, cols] = array.shape() else {
-        return Err(array.wrong_shape("a matrix, rows by columns"));
+        return Err(array.shape_error("a matrix, rows by columns"));
     };
     limits.check(rows, cols, array.len())?;
-    let values = numbers_of(array)?;
-    Ok(MarketMatrix { rows, cols, arrays: MatrixArrays::Dense { values }, rhs: None })
+    let values = to_values(array)?;
+    Ok(RawMatrix { rows, cols, arrays: MatrixArrays::Dense { values }, rhs: None })
 }
 
 /// Reads a vector of `order` numbers, which may stand in a row or in a column.
@@ -77,45 +77,45 @@ pub fn read_rhs(file: &[u8], order: usize) -> Result<Vec<f64>, NumpyError> {
         return Err(NumpyError::Unsupported {
             array: String::new(),
             found: "an archive".to_owned(),
-            instead: "save the vector alone: `numpy.save(\"b.npy\", b)`, of a sparse one `b.toarray()`",
+            hint: "save the vector alone: `numpy.save(\"b.npy\", b)`, of a sparse one `b.toarray()`",
         });
     }
     let array = Array::read("", file)?;
     let is_vector = array.shape().iter().filter(|&&length| length != 1).count() <= 1;
     if !is_vector || array.len() != order {
-        return Err(array.wrong_shape(&format!("{order} numbers")));
+        return Err(array.shape_error(&format!("{order} numbers")));
     }
-    numbers_of(array)
+    to_values(array)
 }
 
 /// How many entries the matrix of a file claims to have; `None` for what is no such file.
-pub fn entries_announced(file: &[u8]) -> Option<u64> {
-    let announced = match file.starts_with(ARCHIVE_MAGIC) {
-        true => Archive::open(file).and_then(|archive| archive.length_of("data")),
+pub fn declared_entries(file: &[u8]) -> Option<u64> {
+    let declared = match file.starts_with(ARCHIVE_MAGIC) {
+        true => Archive::open(file).and_then(|archive| archive.array_len("data")),
         false if file.starts_with(ARRAY_MAGIC) => {
             Array::read("", file).map(|array| array.len() as u64)
         }
         false => return None,
     };
     // What cannot be read takes nothing.
-    Some(announced.unwrap_or(0))
+    Some(declared.unwrap_or(0))
 }
 
 /// To how many bytes a file claims to inflate, as it stands or as numbers of 64 bits, whichever is more: small types
 /// grow when they are read. `None` for what is no such file.
 pub fn inflated_bytes(file: &[u8]) -> Option<u64> {
-    let numbers = entries_announced(file)?.saturating_mul(8);
+    let value_bytes = declared_entries(file)?.saturating_mul(8);
     // What cannot be read inflates to nothing; reading it says why.
-    let claimed = Archive::open(file).map_or(0, |archive| archive.claimed_bytes());
-    Some(numbers.max(claimed))
+    let declared = Archive::open(file).map_or(0, |archive| archive.declared_bytes());
+    Some(value_bytes.max(declared))
 }
 
 impl ReadLimits {
     fn check(&self, rows: usize, cols: usize, entries: usize) -> Result<(), NumpyError> {
         for (quantity, found, limit) in [
-            ("rows", rows, self.order_max),
-            ("columns", cols, self.order_max),
-            ("entries", entries, self.entries_max),
+            ("rows", rows, self.max_order),
+            ("columns", cols, self.max_order),
+            ("entries", entries, self.max_entries),
         ] {
             if found > limit {
                 return Err(NumpyError::TooLarge {

@@ -13,13 +13,11 @@ use crate::node::NodeError;
 use crate::policy::admission::Overload;
 use crate::policy::epochs::VersionError;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::runtime::feed_log::FeedFault;
-use crate::session::messages::{
-    CostsUnavailable, OpenRefused, QuestionUnavailable, SolutionUnavailable,
-};
+use crate::runtime::feed_log::FeedError;
+use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
 
 /// When a client that met a limit should try again.
-const RETRY_AFTER_LIMIT: std::time::Duration = std::time::Duration::from_secs(2);
+const OVERLOAD_RETRY_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// A problem on its way out.
 #[derive(Debug)]
@@ -50,7 +48,7 @@ impl ResponseError for HttpProblem {
             response.insert_header((UPGRADE, "websocket"));
             response.insert_header((SEC_WEBSOCKET_VERSION, "13"));
         }
-        if let Some(challenge) = challenge(&self.0) {
+        if let Some(challenge) = auth_challenge(&self.0) {
             response.insert_header((WWW_AUTHENTICATE, challenge));
         }
         if let Some(retry_after) = self.0.retry_after {
@@ -61,16 +59,16 @@ impl ResponseError for HttpProblem {
 }
 
 /// What a caller has to show (RFC 6750 §3).
-fn challenge(problem: &Problem) -> Option<String> {
+fn auth_challenge(problem: &Problem) -> Option<String> {
     match problem.kind {
         ProblemKind::AuthenticationRequired => Some("Bearer realm=\"weir\"".to_owned()),
         ProblemKind::InvalidCredentials => {
             Some("Bearer realm=\"weir\", error=\"invalid_token\"".to_owned())
         }
         ProblemKind::InsufficientPermissions => {
-            problem.more.as_ref()?.required_permission.map(|right| {
+            problem.extensions.as_ref()?.required_permission.map(|permission| {
                 format!(
-                    "Bearer realm=\"weir\", error=\"insufficient_scope\", scope=\"weir:{right}\""
+                    "Bearer realm=\"weir\", error=\"insufficient_scope\", scope=\"weir:{permission}\""
                 )
             })
         }
@@ -82,129 +80,124 @@ impl From<NodeError> for HttpProblem {
     fn from(error: NodeError) -> Self {
         let detail = error.to_string();
         let problem = match error {
-            NodeError::Refused(OpenRefused::Overloaded(Overload::Sessions { .. })) => {
+            NodeError::Rejected(OpenError::Overloaded(Overload::Sessions { .. })) => {
                 Problem::new(ProblemKind::TooManySessions, detail)
-                    .with_retry_after(RETRY_AFTER_LIMIT)
+                    .with_retry_after(OVERLOAD_RETRY_AFTER)
             }
-            NodeError::Refused(OpenRefused::Overloaded(Overload::Streams { .. })) => {
+            NodeError::Rejected(OpenError::Overloaded(Overload::Streams { .. })) => {
                 Problem::new(ProblemKind::TooManyStreams, detail)
-                    .with_retry_after(RETRY_AFTER_LIMIT)
+                    .with_retry_after(OVERLOAD_RETRY_AFTER)
             }
-            NodeError::Refused(OpenRefused::Overloaded(overload)) if overload.is_lasting() => {
+            NodeError::Rejected(OpenError::Overloaded(overload)) if overload.is_permanent() => {
                 Problem::new(ProblemKind::InsufficientMemory, detail)
-                    .with_way_out("start the server with a larger `--max-memory`")
+                    .with_hint("start the server with a larger `--max-memory`")
             }
-            NodeError::Refused(OpenRefused::Overloaded(Overload::Memory { .. })) => {
-                Problem::new(ProblemKind::InsufficientMemory, detail).with_retry_after(RETRY_AFTER_LIMIT)
+            NodeError::Rejected(OpenError::Overloaded(Overload::Memory { .. })) => {
+                Problem::new(ProblemKind::InsufficientMemory, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
             }
-            NodeError::Refused(OpenRefused::Draining) | NodeError::Stopped => {
-                Problem::new(ProblemKind::Draining, detail).with_retry_after(RETRY_AFTER_LIMIT)
+            NodeError::Rejected(OpenError::Draining) | NodeError::Stopped => {
+                Problem::new(ProblemKind::Draining, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
             }
-            NodeError::Feed(FeedFault::TooMany(_)) => {
-                Problem::new(ProblemKind::TooManyFeeds, detail).with_way_out("use a feed that is there")
+            NodeError::Feed(FeedError::TooMany(_)) => {
+                Problem::new(ProblemKind::TooManyFeeds, detail).with_hint("use a feed that is there")
             }
             NodeError::Store(_) => Problem::new(ProblemKind::StoreUnavailable, detail)
-                .with_retry_after(RETRY_AFTER_LIMIT),
-            NodeError::Feed(FeedFault::Store(_)) => Problem::new(ProblemKind::StoreUnavailable, detail)
-                .with_retry_after(RETRY_AFTER_LIMIT)
-                .with_way_out("ask again; a solution can be read meanwhile without `settled`"),
-            NodeError::NotForgotten { .. } => Problem::new(ProblemKind::StoreUnavailable, detail)
-                .with_retry_after(RETRY_AFTER_LIMIT)
-                .with_way_out(
+                .with_retry_after(OVERLOAD_RETRY_AFTER),
+            NodeError::Feed(FeedError::Store(_)) => Problem::new(ProblemKind::StoreUnavailable, detail)
+                .with_retry_after(OVERLOAD_RETRY_AFTER)
+                .with_hint("ask again; a solution can be read meanwhile without `settled`"),
+            NodeError::DeleteFailed { .. } => Problem::new(ProblemKind::StoreUnavailable, detail)
+                .with_retry_after(OVERLOAD_RETRY_AFTER)
+                .with_hint(
                     "delete it again until the answer is 204 or 404; a server that is killed before would bring it back",
                 ),
-            NodeError::Elsewhere { owner, .. } => {
-                Problem::elsewhere(detail, &owner.to_string())
+            NodeError::OwnedElsewhere { owner, .. } => {
+                Problem::not_owner(detail, &owner.to_string())
             }
-            NodeError::Unreachable { owner } => Problem::unreachable(detail, &owner.to_string()),
+            NodeError::Unreachable { owner } => Problem::owner_unreachable(detail, &owner.to_string()),
             NodeError::Unavailable(unavailable) => unavailable.into(),
-            NodeError::NotRelayed => Problem::new(ProblemKind::Internal, detail),
-            NodeError::NotRestored { .. } => Problem::new(ProblemKind::UnknownSession, detail),
-            NodeError::Forbidden(right) => Problem::forbidden(right),
+            NodeError::RelayFailed => Problem::new(ProblemKind::Internal, detail),
+            NodeError::RestoreFailed { .. } => Problem::new(ProblemKind::UnknownSession, detail),
+            NodeError::Forbidden(permission) => Problem::forbidden(permission),
             NodeError::UnknownSession(_) => Problem::new(ProblemKind::UnknownSession, detail),
             NodeError::SolutionUnavailable(
-                SolutionUnavailable::NoState
-                | SolutionUnavailable::TooManyReaders { .. }
-                | SolutionUnavailable::Parked,
+                SolutionError::NoState
+                | SolutionError::TooManyReaders { .. }
+                | SolutionError::Evicted,
             ) => Problem::new(ProblemKind::SolutionNotReady, detail)
-                .with_retry_after(RETRY_AFTER_LIMIT),
+                .with_retry_after(OVERLOAD_RETRY_AFTER),
         };
         problem.into()
     }
 }
 
-impl From<CostsUnavailable> for Problem {
-    fn from(error: CostsUnavailable) -> Self {
+impl From<SessionError> for Problem {
+    fn from(error: SessionError) -> Self {
         let detail = error.to_string();
         match error {
-            CostsUnavailable::Forbidden(right) => Self::forbidden(right),
-            CostsUnavailable::UnknownSession(_) => Self::new(ProblemKind::UnknownSession, detail),
-            CostsUnavailable::NotLive => Self::new(ProblemKind::NotLive, detail)
-                .with_way_out("open a session with `\"options\": {\"live\": true}`"),
-            CostsUnavailable::Ended => Self::new(ProblemKind::SessionEnded, detail),
-            CostsUnavailable::Parked | CostsUnavailable::StoreSilent => {
+            SessionError::Forbidden(permission) => Self::forbidden(permission),
+            SessionError::UnknownSession(_) => Self::new(ProblemKind::UnknownSession, detail),
+            SessionError::NotLive => Self::new(ProblemKind::NotLive, detail)
+                .with_hint("open a session with `\"options\": {\"live\": true}`"),
+            SessionError::Ended => Self::new(ProblemKind::SessionEnded, detail),
+            SessionError::Evicted | SessionError::StoreUnavailable => {
                 Self::new(ProblemKind::StoreUnavailable, detail)
                     .with_retry_after(std::time::Duration::from_secs(1))
             }
-            CostsUnavailable::Unsettled => Self::new(ProblemKind::OutcomeUnknown, detail)
+            SessionError::InDoubt => Self::new(ProblemKind::OutcomeUnknown, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
-                .with_way_out(
+                .with_hint(
                     "send it again if it has a `sequence` or `update_id`; else it may count twice",
                 ),
-            CostsUnavailable::Elsewhere(_, owner) => Self::elsewhere(detail, &owner.to_string()),
-            CostsUnavailable::Unreachable(owner) => Self::unreachable(detail, &owner.to_string()),
-            CostsUnavailable::Refused(refused) => *HttpProblem::from(NodeError::Refused(refused)).0,
-            CostsUnavailable::Unreadable(_) => Self::new(ProblemKind::UnknownSession, detail),
-            CostsUnavailable::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {
-                Self::new(ProblemKind::UpdateLost, detail).with_way_out(
+            SessionError::OwnedElsewhere(_, owner) => Self::not_owner(detail, &owner.to_string()),
+            SessionError::Unreachable(owner) => Self::owner_unreachable(detail, &owner.to_string()),
+            SessionError::Rejected(error) => *HttpProblem::from(NodeError::Rejected(error)).0,
+            SessionError::Unreadable(_) => Self::new(ProblemKind::UnknownSession, detail),
+            SessionError::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {
+                Self::new(ProblemKind::UpdateLost, detail).with_hint(
                     "send the lost updates again, in order; those with a `sequence` or `update_id` are applied only once",
                 )
             }
-            CostsUnavailable::Version(VersionError::NotReached { .. }) => {
+            SessionError::Version(VersionError::NotReached { .. }) => {
                 Self::new(ProblemKind::VersionNotReached, detail)
                     .with_retry_after(std::time::Duration::from_secs(1))
-                    .with_way_out("set `at_least` to the `system_version` of an acknowledged update of this session")
+                    .with_hint("set `at_least` to the `system_version` of an acknowledged update of this session")
             }
-            CostsUnavailable::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
+            SessionError::LeaseExpired => Self::new(ProblemKind::LeaseExpired, detail)
                 .with_retry_after(std::time::Duration::from_secs(1))
-                .with_way_out("retry on another server, or when Redis is reachable again"),
-            CostsUnavailable::TooManyPending { .. } => {
+                .with_hint("retry on another server, or when Redis is reachable again"),
+            SessionError::TooManyPending { .. } => {
                 Self::new(ProblemKind::TooManyUpdates, detail)
                     .with_retry_after(std::time::Duration::from_secs(1))
             }
-            CostsUnavailable::Stopped | CostsUnavailable::Draining => {
-                Self::new(ProblemKind::Draining, detail).with_retry_after(RETRY_AFTER_LIMIT)
+            SessionError::Stopped | SessionError::Draining => {
+                Self::new(ProblemKind::Draining, detail).with_retry_after(OVERLOAD_RETRY_AFTER)
             }
         }
     }
 }
 
-impl From<QuestionUnavailable> for Problem {
-    fn from(error: QuestionUnavailable) -> Self {
+impl From<QueryError> for Problem {
+    fn from(error: QueryError) -> Self {
         match error {
-            QuestionUnavailable::Session(unavailable) => unavailable.into(),
-            QuestionUnavailable::OutOfRange { .. } => {
+            QueryError::Session(unavailable) => unavailable.into(),
+            QueryError::OutOfRange { .. } => {
                 Self::new(ProblemKind::InvalidRequest, error.to_string())
             }
-            QuestionUnavailable::NotCertified => {
-                Self::new(ProblemKind::NotCertified, error.to_string()).with_way_out(
+            QueryError::NotCertified => Self::new(ProblemKind::NotCertified, error.to_string())
+                .with_hint(
                     "open it with `swarm_enabled`, and start all servers with `--validators`: \
                      also the `owner` that its status names",
-                )
-            }
-            QuestionUnavailable::NotCertifiedYet => {
+                ),
+            QueryError::NotCertifiedYet => {
                 Self::new(ProblemKind::SolutionNotReady, error.to_string())
-                    .with_retry_after(RETRY_AFTER_LIMIT)
-                    .with_way_out("allow more with `wait_ms`")
+                    .with_retry_after(OVERLOAD_RETRY_AFTER)
+                    .with_hint("allow more with `wait_ms`")
             }
-            QuestionUnavailable::InSetUp => {
-                Self::new(ProblemKind::SolutionNotReady, error.to_string())
-                    .with_retry_after(RETRY_AFTER_LIMIT)
-            }
-            QuestionUnavailable::TooManyWaiting { .. } => {
-                Self::new(ProblemKind::Busy, error.to_string())
-                    .with_retry_after(std::time::Duration::from_secs(1))
-            }
+            QueryError::InSetup => Self::new(ProblemKind::SolutionNotReady, error.to_string())
+                .with_retry_after(OVERLOAD_RETRY_AFTER),
+            QueryError::TooManyWaiting { .. } => Self::new(ProblemKind::Busy, error.to_string())
+                .with_retry_after(std::time::Duration::from_secs(1)),
         }
     }
 }

@@ -10,6 +10,6 @@ mod openapi;
 pub mod request;
 pub mod router;
 pub mod server;
-mod shared;
+mod state;
 pub mod transport;
 mod websocket;

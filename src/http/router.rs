@@ -8,21 +8,21 @@ use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse, ResponseError};
 use serde_json::{Value, json};
 
-use crate::http::access::{AccessRule, AccessRules, Door};
+use crate::http::access::{AccessControl, AccessRule, AccessRules};
 use crate::http::api::*;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::{HttpProblem, method_not_allowed};
 use crate::http::openapi::{self, Operation, Tag};
-use crate::http::transport::text_body::in_pieces;
+use crate::http::transport::text_body::static_text_body;
 use crate::http::websocket;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
 
 /// Paths are matched in this order, so the most frequent requests come first. The API page keeps the order within a tag.
 static ENDPOINTS: &[Endpoint] = &[
-    costs::CHANGE_COSTS,
+    costs::UPDATE_COSTS,
     solution::GET_SOLUTION,
-    listen::LISTEN,
+    subscribe::SUBSCRIBE,
     sessions::GET_SESSION,
     solve_stream::SOLVE,
     sessions::CREATE_SESSION,
@@ -36,17 +36,17 @@ static ENDPOINTS: &[Endpoint] = &[
     sessions::DELETE_SESSION,
     sessions::GET_OVERVIEW,
     swarm::GET_SWARM,
-    costs::CHANGE_COSTS_ANYWHERE,
+    costs::UPDATE_SWARM_COSTS,
     agents::JOIN_SWARM,
     agents::LIST_AGENTS,
     agents::REMOVE_AGENT,
     entries::GET_ENTRIES,
     verify::VERIFY,
-    health::IS_LIVE,
-    health::IS_READY,
+    health::GET_LIVENESS,
+    health::GET_READINESS,
     health::GET_HEALTH,
     health::HEAD_HEALTH,
-    GET_DESCRIPTION,
+    GET_OPENAPI,
     pages::GET_DOCS,
     pages::GET_START_PAGE,
     pages::HEAD_START_PAGE,
@@ -73,21 +73,21 @@ pub(super) fn register(config: &mut ServiceConfig) {
 fn resource(path: &str) -> actix_web::Resource {
     let endpoints = || ENDPOINTS.iter().filter(|endpoint| endpoint.path == path);
     let allowed = Vec::from_iter(endpoints().map(|it| it.method.as_str())).join(", ");
-    let refuse = move || std::future::ready(method_not_allowed(&allowed));
+    let reject_method = move || std::future::ready(method_not_allowed(&allowed));
     let rules = AccessRules(endpoints().map(|it| (it.method.clone(), it.access)).collect());
     let routes = endpoints().map(|it| (it.handler)(web::method(it.method.clone())));
-    let resource = web::resource(path).app_data(rules).default_service(web::to(refuse));
+    let resource = web::resource(path).app_data(rules).default_service(web::to(reject_method));
     routes.fold(resource, actix_web::Resource::route)
 }
 
 async fn not_found(request: HttpRequest) -> HttpResponse {
     let path: String = request.path().chars().take(100).collect();
     let problem = Problem::new(ProblemKind::NotFound, format!("there is nothing at `{path}`"));
-    HttpProblem::from(problem.with_way_out("`GET /` lists what there is")).error_response()
+    HttpProblem::from(problem.with_hint("`GET /` lists what there is")).error_response()
 }
 
 /// The OpenAPI document of a server that requires authentication.
-pub static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
+pub static OPENAPI_DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     let (mut paths, mut components) = (json!({}), Components::default());
     for (position, Endpoint { method, path, access, operation, .. }) in ENDPOINTS.iter().enumerate()
     {
@@ -99,11 +99,11 @@ pub static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     openapi::document(paths, components)
 });
 
-const GET_DESCRIPTION: Endpoint = Endpoint {
+const GET_OPENAPI: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/openapi.json",
     access: AccessRule::PUBLIC,
-    handler: |route| route.to(description),
+    handler: |route| route.to(openapi_json),
     operation: |operation| {
         operation
             .named("getOpenApi", Tag::Server, "This description")
@@ -113,13 +113,13 @@ const GET_DESCRIPTION: Endpoint = Endpoint {
     },
 };
 
-async fn description(door: Data<Door>) -> HttpResponse {
-    static GUARDED: LazyLock<String> = LazyLock::new(|| DOCUMENT.to_string());
-    static OPEN: LazyLock<String> =
-        LazyLock::new(|| openapi::without_security(DOCUMENT.clone()).to_string());
-    let text = if door.is_open() { &OPEN } else { &GUARDED };
+async fn openapi_json(control: Data<AccessControl>) -> HttpResponse {
+    static WITH_AUTH: LazyLock<String> = LazyLock::new(|| OPENAPI_DOCUMENT.to_string());
+    static WITHOUT_AUTH: LazyLock<String> =
+        LazyLock::new(|| openapi::without_security(OPENAPI_DOCUMENT.clone()).to_string());
+    let text = if control.is_disabled() { &WITHOUT_AUTH } else { &WITH_AUTH };
     HttpResponse::Ok()
         .content_type("application/json")
         .insert_header(("cache-control", "no-cache"))
-        .body(in_pieces(text))
+        .body(static_text_body(text))
 }

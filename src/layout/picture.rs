@@ -5,105 +5,105 @@ mod coarsening;
 mod forces;
 mod graph;
 mod grid;
-mod layout;
+mod multilevel;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::Rows;
 
-use coarsening::Coarser;
+use coarsening::CoarseGraph;
 use graph::Graph;
 use grid::Grid;
-use layout::Layout;
+use multilevel::Layout;
 
 /// No picture is made of matrices with more entries. One takes about 25 bytes for each entry while it is made.
-pub const ENTRIES_MAX: usize = 8_000_000;
+pub const MAX_ENTRIES: usize = 8_000_000;
 /// A picture of more unknowns shows some of them, each for those around it.
-pub const NODES_MAX: usize = 10_000;
-const EDGES_MAX: usize = 4 * NODES_MAX;
+pub const MAX_NODES: usize = 10_000;
+const MAX_EDGES: usize = 4 * MAX_NODES;
 
 /// With so many neighbours on average, nodes lie in a knot.
-const NEIGHBOURS_MAX: usize = 32;
+const MAX_MEAN_DEGREE: usize = 32;
 /// A graph with more nodes is worth a picture only where most edges come out short: at most this part of the distance
 /// between any two nodes. Grids and power networks have 0.02 to 0.15, random graphs 0.3 and more.
-const SMALL: usize = 200;
-const EDGE_LENGTH_MAX: f64 = 0.25;
+const SMALL_GRAPH_NODES: usize = 200;
+const MAX_EDGE_LENGTH: f64 = 0.25;
 
 /// Nodes and edges to be drawn.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Picture {
     /// Columns, lines and layers, where the unknowns are the points of a grid one after the other. Of several layers the
     /// middle one is shown.
-    pub sides: Option<[usize; 3]>,
+    pub grid_shape: Option<[usize; 3]>,
     /// The unknown that each node shows. All of them in their order, or some.
     pub unknowns: Vec<u32>,
     /// Where each node is, to the right and down from 0; edges are about 1 long.
-    pub places: Vec<[f64; 2]>,
+    pub positions: Vec<[f64; 2]>,
     /// Pairs of nodes.
     pub edges: Vec<[u32; 2]>,
     /// What the matrix holds, where every unknown is shown.
-    pub entries: Option<PicturedEntries>,
+    pub entries: Option<PictureEntries>,
 }
 
 /// Entries of the matrix that a picture shows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PicturedEntries {
+pub struct PictureEntries {
     /// `aᵢᵢ` of each node.
     pub diagonal: Vec<f64>,
     /// `aᵢⱼ` and `aⱼᵢ` of each edge from `i` to `j`.
-    pub beside: Vec<[f64; 2]>,
+    pub off_diagonal: Vec<[f64; 2]>,
 }
 
 impl Picture {
     /// The picture of a matrix; none where its structure is not worth one, and `x` is better shown by index. The same
-    /// matrix has the same picture everywhere. Up to two seconds for [`ENTRIES_MAX`] entries.
-    pub fn of(matrix: &CsrMatrix) -> Option<Self> {
-        let rows = Rows::of(matrix);
-        let picture = match Grid::of(rows) {
+    /// matrix has the same picture everywhere. Up to two seconds for [`MAX_ENTRIES`] entries.
+    pub fn from_matrix(matrix: &CsrMatrix) -> Option<Self> {
+        let rows = Rows::from_matrix(matrix);
+        let picture = match Grid::detect(rows) {
             Some(grid) if grid.is_line() => return None,
-            Some(grid) => grid.picture(rows, NODES_MAX),
-            None => Self::of_graph(rows)?,
+            Some(grid) => grid.to_picture(rows, MAX_NODES),
+            None => Self::from_graph(rows)?,
         };
-        let is_whole = picture.unknowns.len() == rows.count();
-        let entries = is_whole.then(|| PicturedEntries::of(rows, &picture.edges));
+        let is_complete = picture.unknowns.len() == rows.count();
+        let entries = is_complete.then(|| PictureEntries::new(rows, &picture.edges));
         Some(Self { entries, ..picture })
     }
 
-    fn of_graph(rows: Rows<'_>) -> Option<Self> {
+    fn from_graph(rows: Rows<'_>) -> Option<Self> {
         let nodes = rows.count();
-        let mut graph = Graph::of_matrix(rows);
+        let mut graph = Graph::from_matrix(rows);
         let (mut unknowns, mut sizes): (Vec<u32>, _) =
             ((0..nodes as u32).collect(), vec![1; nodes]);
         loop {
-            let (nodes, edges) = (graph.nodes(), graph.edges());
-            if edges == 0 || 2 * edges > NEIGHBOURS_MAX * nodes {
+            let (nodes, edges) = (graph.node_count(), graph.edge_count());
+            if edges == 0 || 2 * edges > MAX_MEAN_DEGREE * nodes {
                 return None;
             }
-            if nodes <= NODES_MAX && edges <= EDGES_MAX {
+            if nodes <= MAX_NODES && edges <= MAX_EDGES {
                 break;
             }
-            let coarser = Coarser::of(&graph, &sizes);
+            let coarse = CoarseGraph::new(&graph, &sizes);
             // Many islands remain, and make no picture either.
-            if 10 * coarser.graph.nodes() > 9 * nodes {
+            if 10 * coarse.graph.node_count() > 9 * nodes {
                 return None;
             }
-            unknowns = coarser.first_members().into_iter().map(|node| unknowns[node]).collect();
-            (graph, sizes) = (coarser.graph, coarser.sizes);
+            unknowns = coarse.representatives().into_iter().map(|node| unknowns[node]).collect();
+            (graph, sizes) = (coarse.graph, coarse.sizes);
         }
-        let Layout { places, edge_length } = Layout::of(&graph);
-        let is_legible = graph.nodes() <= SMALL || edge_length <= EDGE_LENGTH_MAX;
-        let edges = graph.pairs().map(|(one, other)| [one as u32, other as u32]).collect();
-        is_legible.then_some(Self { sides: None, unknowns, places, edges, entries: None })
+        let Layout { positions, edge_length } = Layout::new(&graph);
+        let is_legible = graph.node_count() <= SMALL_GRAPH_NODES || edge_length <= MAX_EDGE_LENGTH;
+        let edges = graph.edges().map(|(one, other)| [one as u32, other as u32]).collect();
+        is_legible.then_some(Self { grid_shape: None, unknowns, positions, edges, entries: None })
     }
 }
 
-impl PicturedEntries {
-    fn of(rows: Rows<'_>, edges: &[[u32; 2]]) -> Self {
+impl PictureEntries {
+    fn new(rows: Rows<'_>, edges: &[[u32; 2]]) -> Self {
         let diagonal = (0..rows.count()).map(|row| rows.value_at(row, row as u32)).collect();
-        let beside = edges.iter().map(|&[one, other]| {
+        let off_diagonal = edges.iter().map(|&[one, other]| {
             [rows.value_at(one as usize, other), rows.value_at(other as usize, one)]
         });
-        Self { diagonal, beside: beside.collect() }
+        Self { diagonal, off_diagonal: off_diagonal.collect() }
     }
 }
 
@@ -115,20 +115,20 @@ mod tests {
     use super::*;
 
     /// A graph with these edges as a matrix.
-    fn matrix_of(nodes: usize, edges: impl IntoIterator<Item = (usize, usize)>) -> CsrMatrix {
-        let mut places: Vec<(usize, usize)> = (0..nodes).map(|node| (node, node)).collect();
-        places.extend(edges.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]));
-        places.sort_unstable();
+    fn graph_matrix(nodes: usize, edges: impl IntoIterator<Item = (usize, usize)>) -> CsrMatrix {
+        let mut entries: Vec<(usize, usize)> = (0..nodes).map(|node| (node, node)).collect();
+        entries.extend(edges.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]));
+        entries.sort_unstable();
         let mut pointers = vec![0; nodes + 1];
-        places.iter().for_each(|(row, _)| pointers[row + 1] += 1);
+        entries.iter().for_each(|(row, _)| pointers[row + 1] += 1);
         (0..nodes).for_each(|row| pointers[row + 1] += pointers[row]);
-        let indices: Vec<u32> = places.iter().map(|(_, col)| *col as u32).collect();
+        let indices: Vec<u32> = entries.iter().map(|(_, col)| *col as u32).collect();
         let values = vec![1.0; indices.len()];
         CsrMatrix::new((nodes, nodes), pointers, indices, values)
     }
 
-    fn picture_of(system: &LinearSystem) -> Picture {
-        Picture::of(system.matrix()).expect("it is worth a picture")
+    fn picture_for(system: &LinearSystem) -> Picture {
+        Picture::from_matrix(system.matrix()).expect("it is worth a picture")
     }
 
     fn distance(one: [f64; 2], other: [f64; 2]) -> f64 {
@@ -136,43 +136,43 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_comes_out_round() {
+    fn ring_is_laid_out_as_a_circle() {
         for nodes in [12, 200, 3_000] {
-            let ring = matrix_of(nodes, (0..nodes).map(|node| (node, (node + 1) % nodes)));
-            let Picture { places, .. } = Picture::of(&ring).unwrap();
-            let sum =
-                places.iter().fold([0.0; 2], |sum, place| [sum[0] + place[0], sum[1] + place[1]]);
-            let centre = sum.map(|sum| sum / nodes as f64);
-            let radii = places.iter().map(|place| distance(*place, centre));
-            let (least, most) = radii.fold((f64::MAX, 0.0_f64), |(least, most), radius| {
-                (least.min(radius), most.max(radius))
-            });
-            assert!(most < 1.05 * least, "{nodes} nodes: from {least} to {most}");
+            let ring = graph_matrix(nodes, (0..nodes).map(|node| (node, (node + 1) % nodes)));
+            let Picture { positions, .. } = Picture::from_matrix(&ring).unwrap();
+            let sum = positions
+                .iter()
+                .fold([0.0; 2], |sum, position| [sum[0] + position[0], sum[1] + position[1]]);
+            let center = sum.map(|sum| sum / nodes as f64);
+            let radii = positions.iter().map(|position| distance(*position, center));
+            let (min, max) = radii
+                .fold((f64::MAX, 0.0_f64), |(min, max), radius| (min.min(radius), max.max(radius)));
+            assert!(max < 1.05 * min, "{nodes} nodes: from {min} to {max}");
         }
     }
 
     /// Twice the area of the square that the diagonals of four corners span, negative where it is turned over.
-    fn turned([a, b, c, d]: [[f64; 2]; 4]) -> f64 {
+    fn signed_area([a, b, c, d]: [[f64; 2]; 4]) -> f64 {
         (c[0] - a[0]) * (d[1] - b[1]) - (c[1] - a[1]) * (d[0] - b[0])
     }
 
     #[test]
-    fn a_grid_unfolds_without_folds() {
+    fn grid_layout_has_no_folds() {
         for side in [10, 40, 90] {
             // Its first corner is missing, so that nothing but its edges tells the places.
-            let picture = picture_of(&gallery::resistor_grid(side, 1).unwrap());
-            assert_eq!(picture.sides, None);
+            let picture = picture_for(&gallery::resistor_grid(side, 1).unwrap());
+            assert_eq!(picture.grid_shape, None);
             let cells = (0..side * (side - 1)).filter(|cell| cell % side + 1 < side).skip(1);
             let areas: Vec<f64> = cells
                 .map(|cell| [cell, cell + 1, cell + side + 1, cell + side])
-                .map(|corners| turned(corners.map(|corner| picture.places[corner - 1])))
+                .map(|corners| signed_area(corners.map(|corner| picture.positions[corner - 1])))
                 .collect();
             assert!(areas.iter().all(|area| area * areas[0] > 0.0), "{side} by {side}: {areas:?}");
         }
     }
 
     #[test]
-    fn islands_lie_apart() {
+    fn components_do_not_overlap() {
         let rings = [40, 3, 17, 90, 8].into_iter().scan(0, |first, nodes| {
             *first += nodes;
             Some(*first - nodes..*first)
@@ -183,19 +183,19 @@ mod tests {
             let last = ring.end - 1;
             ring.map(move |node| (node, if node == last { first } else { node + 1 }))
         });
-        let picture = Picture::of(&matrix_of(158, edges)).unwrap();
+        let picture = Picture::from_matrix(&graph_matrix(158, edges)).unwrap();
         let boxes = rings.into_iter().map(|ring| {
-            picture.places[ring].iter().fold(
+            picture.positions[ring].iter().fold(
                 [[f64::MAX; 2], [f64::MIN; 2]],
-                |[least, most], place| {
-                    let least = [least[0].min(place[0]), least[1].min(place[1])];
-                    [least, [most[0].max(place[0]), most[1].max(place[1])]]
+                |[min, max], position| {
+                    let min = [min[0].min(position[0]), min[1].min(position[1])];
+                    [min, [max[0].max(position[0]), max[1].max(position[1])]]
                 },
             )
         });
         let boxes: Vec<_> = boxes.collect();
-        for (at, one) in boxes.iter().enumerate() {
-            for other in &boxes[..at] {
+        for (index, one) in boxes.iter().enumerate() {
+            for other in &boxes[..index] {
                 let gap = |axis: usize| {
                     (other[0][axis] - one[1][axis]).max(one[0][axis] - other[1][axis])
                 };
@@ -205,39 +205,40 @@ mod tests {
     }
 
     #[test]
-    fn grids_are_known_by_their_numbers_and_shown_in_part_where_they_are_large() {
-        let picture = picture_of(&gallery::poisson_2d(30, 1).unwrap());
-        assert_eq!(picture.sides, Some([30, 30, 1]));
-        assert_eq!((picture.places[31], picture.edges.len()), ([1.0, 1.0], 2 * 30 * 29));
+    fn grids_are_detected_and_downsampled() {
+        let picture = picture_for(&gallery::poisson_2d(30, 1).unwrap());
+        assert_eq!(picture.grid_shape, Some([30, 30, 1]));
+        assert_eq!((picture.positions[31], picture.edges.len()), ([1.0, 1.0], 2 * 30 * 29));
         let entries = picture.entries.unwrap();
         assert!(entries.diagonal.iter().all(|&value| value == 4.0));
-        assert!(entries.beside.iter().all(|&pair| pair == [-1.0, -1.0]));
+        assert!(entries.off_diagonal.iter().all(|&pair| pair == [-1.0, -1.0]));
 
-        let large = picture_of(&gallery::poisson_2d(450, 1).unwrap());
-        assert_eq!((large.sides, large.entries), (Some([450, 450, 1]), None));
+        let large = picture_for(&gallery::poisson_2d(450, 1).unwrap());
+        assert_eq!((large.grid_shape, large.entries), (Some([450, 450, 1]), None));
         assert_eq!((large.unknowns.len(), large.unknowns[91]), (8_100, 5 * 450 + 5));
 
-        let cube = picture_of(&gallery::poisson_3d(9, 1).unwrap());
-        assert_eq!(cube.sides, Some([9, 9, 9]));
+        let cube = picture_for(&gallery::poisson_3d(9, 1).unwrap());
+        assert_eq!(cube.grid_shape, Some([9, 9, 9]));
         assert_eq!((cube.unknowns[0], cube.unknowns.len()), (4 * 81, 81), "its middle layer");
     }
 
     #[test]
-    fn a_large_graph_is_shown_by_some_of_its_unknowns_and_keeps_its_shape() {
+    fn large_graph_is_coarsened_and_keeps_its_shape() {
         let system = gallery::resistor_grid(300, 1).unwrap();
-        let picture = picture_of(&system);
+        let picture = picture_for(&system);
         let nodes = picture.unknowns.len();
-        assert!((NODES_MAX / 4..=NODES_MAX).contains(&nodes), "{nodes}");
+        assert!((MAX_NODES / 4..=MAX_NODES).contains(&nodes), "{nodes}");
         // What lies far apart in the grid does so in the picture.
-        let of_corners = [299 - 1, 300 * 299 - 1, 300 * 300 - 2].map(|corner| {
-            let is_at = |unknown: u32| {
+        let corner_positions = [299 - 1, 300 * 299 - 1, 300 * 300 - 2].map(|corner| {
+            let grid_distance = |unknown: u32| {
                 let (one, other) = (unknown as usize + 1, corner + 1);
                 (one % 300).abs_diff(other % 300) + (one / 300).abs_diff(other / 300)
             };
-            let nearest = (0..nodes).min_by_key(|&node| is_at(picture.unknowns[node])).unwrap();
-            picture.places[nearest]
+            let nearest =
+                (0..nodes).min_by_key(|&node| grid_distance(picture.unknowns[node])).unwrap();
+            picture.positions[nearest]
         });
-        let [right, left, far] = of_corners;
+        let [right, left, far] = corner_positions;
         let (side, other_side, diagonal) =
             (distance(right, far), distance(left, far), distance(right, left));
         assert!((0.6..1.7).contains(&(side / other_side)), "{side} and {other_side}");
@@ -245,24 +246,24 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_shape_has_no_picture() {
-        let line = matrix_of(500, (1..500).map(|node| (node - 1, node)));
-        let star = matrix_of(500, (1..500).map(|node| (0, node)));
-        let alone = matrix_of(500, []);
-        let pairs = matrix_of(30_000, (0..15_000).map(|node| (2 * node, 2 * node + 1)));
+    fn unstructured_matrix_has_no_picture() {
+        let line = graph_matrix(500, (1..500).map(|node| (node - 1, node)));
+        let star = graph_matrix(500, (1..500).map(|node| (0, node)));
+        let isolated = graph_matrix(500, []);
+        let pairs = graph_matrix(30_000, (0..15_000).map(|node| (2 * node, 2 * node + 1)));
         let full =
-            matrix_of(300, (0..300).flat_map(|node| (0..node).map(move |other| (node, other))));
+            graph_matrix(300, (0..300).flat_map(|node| (0..node).map(move |other| (node, other))));
         let random = gallery::diagonally_dominant(5_000, 25_000, 1).unwrap();
         let pages = gallery::page_rank(14, 100_000, 1).unwrap();
-        for matrix in [&line, &star, &alone, &pairs, &full, random.matrix(), pages.matrix()] {
-            assert_eq!(Picture::of(matrix), None, "{} unknowns", matrix.rows());
+        for matrix in [&line, &star, &isolated, &pairs, &full, random.matrix(), pages.matrix()] {
+            assert_eq!(Picture::from_matrix(matrix), None, "{} unknowns", matrix.rows());
         }
     }
 
     #[test]
-    fn the_same_matrix_has_the_same_picture() {
+    fn picture_is_deterministic() {
         let system = gallery::resistor_graph(150, 180, 3).unwrap();
-        let picture = picture_of(&system);
-        assert_eq!(picture, picture_of(&system));
+        let picture = picture_for(&system);
+        assert_eq!(picture, picture_for(&system));
     }
 }

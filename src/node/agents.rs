@@ -10,65 +10,65 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::ids::{PublicKey, SessionId};
-use crate::node::messages::AskRoster;
+use crate::node::messages::SyncRoster;
 use crate::node::{Node, NodeError};
-use crate::policy::access::{Right, Tenant};
-use crate::policy::reports::{AHEAD_MAX, Author, CostReport};
-use crate::policy::roster::{Roster, RosterChange, RosterRefusal};
+use crate::policy::access::{Permission, Tenant};
+use crate::policy::reports::{Author, CostReport, MAX_CLOCK_SKEW};
+use crate::policy::roster::{Roster, RosterChange, RosterError};
 use crate::protocol::costs::signed_bytes;
 use crate::protocol::keys::{Hex, VerifyingKey};
 use crate::protocol::timestamp::Timestamp;
 use crate::runtime::moment::Moment;
-use crate::session::solve::SourcedDelta;
+use crate::session::solve::SourcedUpdate;
 
 /// A copy of a roster is read again after this time. For so long an agent can report that another node has removed.
-const COPY_AGE_MAX: Duration = Duration::from_secs(1);
+const ROSTER_CACHE_TTL: Duration = Duration::from_secs(1);
 /// How long a report waits for the roster.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ROSTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Agents {
-    listed: Option<Arc<Roster>>,
+    static_roster: Option<Arc<Roster>>,
     /// With the moment at which each is to be read again.
-    copies: Mutex<BTreeMap<Tenant, (Arc<Roster>, Moment)>>,
+    cache: Mutex<BTreeMap<Tenant, (Arc<Roster>, Moment)>>,
     /// The store is asked for one roster at a time, so strangers cannot crowd out its commits.
-    turn: tokio::sync::Mutex<()>,
+    store_lock: tokio::sync::Mutex<()>,
 }
 
 /// Why an agent has not joined or left.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum AgentError {
     #[error(transparent)]
-    Refused(#[from] RosterRefusal),
+    Rejected(#[from] RosterError),
     #[error(transparent)]
     Node(#[from] NodeError),
 }
 
 impl Agents {
-    pub fn new(listed: Option<Arc<Roster>>) -> Self {
-        Self { listed, ..Self::default() }
+    pub fn new(static_roster: Option<Arc<Roster>>) -> Self {
+        Self { static_roster, ..Self::default() }
     }
 
-    fn copies(&self) -> MutexGuard<'_, BTreeMap<Tenant, (Arc<Roster>, Moment)>> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> MutexGuard<'_, BTreeMap<Tenant, (Arc<Roster>, Moment)>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The roster as it was seen last, and whether the caller is to read it again.
-    fn recall(&self, tenant: &Tenant, now: Moment) -> (Arc<Roster>, bool) {
-        let mut copies = self.copies();
-        let (roster, due) = copies.entry(tenant.clone()).or_default();
-        let is_due = *due <= now;
-        if is_due {
-            *due = now.after(COPY_AGE_MAX);
+    fn cached_roster(&self, tenant: &Tenant, now: Moment) -> (Arc<Roster>, bool) {
+        let mut cache = self.cache();
+        let (roster, expires_at) = cache.entry(tenant.clone()).or_default();
+        let is_stale = *expires_at <= now;
+        if is_stale {
+            *expires_at = now.after(ROSTER_CACHE_TTL);
         }
-        (Arc::clone(roster), is_due)
+        (Arc::clone(roster), is_stale)
     }
 }
 
 impl Node {
     /// Whether the node has a list of agents, which must sign their reports.
-    pub fn has_listed_agents(&self) -> bool {
-        self.parts.agents.listed.is_some()
+    pub fn has_static_roster(&self) -> bool {
+        self.inner.agents.static_roster.is_some()
     }
 
     /// The agents of the caller's tenant. Reads the store once.
@@ -76,7 +76,7 @@ impl Node {
     /// # Errors
     /// [`NodeError::Forbidden`], [`NodeError::Store`].
     pub async fn agents(&self) -> Result<Arc<Roster>, NodeError> {
-        self.require(Right::Change)?;
+        self.require(Permission::Change)?;
         self.read_roster(&self.caller.tenant).await
     }
 
@@ -84,11 +84,11 @@ impl Node {
     /// writes to it for a new agent.
     ///
     /// # Errors
-    /// A [`RosterRefusal`], or those of [`agents`](Self::agents).
-    pub async fn join(&self, name: &str, key: PublicKey) -> Result<(), AgentError> {
-        self.require(Right::Change)?;
-        let _turn = self.parts.agents.turn.lock().await;
-        let roster = self.ask_roster(&self.caller.tenant, None).await?;
+    /// A [`RosterError`], or those of [`agents`](Self::agents).
+    pub async fn register_agent(&self, name: &str, key: PublicKey) -> Result<(), AgentError> {
+        self.require(Permission::Change)?;
+        let _guard = self.inner.agents.store_lock.lock().await;
+        let roster = self.sync_roster(&self.caller.tenant, None).await?;
         roster.admit(name, key)?;
         if !roster.0.contains_key(name) {
             // Another node may have given the name away meanwhile.
@@ -100,102 +100,111 @@ impl Node {
     /// Frees the name and the key of an agent, if there is one. Its values stay in their sessions. Writes to the store.
     ///
     /// # Errors
-    /// [`RosterRefusal::Fixed`], or those of [`agents`](Self::agents).
+    /// [`RosterError::ReadOnly`], or those of [`agents`](Self::agents).
     pub async fn remove_agent(&self, name: &str) -> Result<(), AgentError> {
-        self.require(Right::Change)?;
-        let _turn = self.parts.agents.turn.lock().await;
+        self.require(Permission::Change)?;
+        let _guard = self.inner.agents.store_lock.lock().await;
         self.change_roster(RosterChange::Remove(name.to_owned())).await.map(drop)
     }
 
     /// Says of each report among these changes who has sent it.
-    pub(super) async fn with_authors(
+    pub(super) async fn authenticate_reports(
         &self,
         session: SessionId,
-        mut changes: Vec<SourcedDelta>,
-    ) -> Result<Vec<SourcedDelta>, NodeError> {
-        let tenant = self.find(Right::Change, session).await?.tenant.clone();
-        let (roster, unknown) = self.roster_for(&tenant, &changes).await;
-        let signature_required = self.has_listed_agents();
-        let has_signatures = reports(&changes).any(|report| report.signature.is_some());
-        let now = self.parts.environment.clock.wall();
+        mut updates: Vec<SourcedUpdate>,
+    ) -> Result<Vec<SourcedUpdate>, NodeError> {
+        let tenant = self.find(Permission::Change, session).await?.tenant.clone();
+        let (roster, unknown_author) = self.roster_for(&tenant, &updates).await;
+        let signature_required = self.has_static_roster();
+        let has_signatures = reports(&updates).any(|report| report.signature.is_some());
+        let now = self.inner.environment.clock.wall();
         let identify = move || {
-            for report in changes.iter_mut().filter_map(|change| change.report.as_deref_mut()) {
-                let ahead = report.sent_at.map_or(Duration::ZERO, |unix_microseconds| {
-                    Timestamp { unix_microseconds }.since(now)
+            for report in updates.iter_mut().filter_map(|update| update.report.as_deref_mut()) {
+                let clock_skew = report.sent_at.map_or(Duration::ZERO, |unix_microseconds| {
+                    Timestamp { unix_microseconds }.duration_since(now)
                 });
                 report.author = match (roster.0.get(&report.agent), report.signature) {
-                    (None, _) => unknown,
-                    _ if ahead > AHEAD_MAX => Author::Ahead(ahead),
+                    (None, _) => unknown_author,
+                    _ if clock_skew > MAX_CLOCK_SKEW => Author::ClockSkew(clock_skew),
                     (Some(&key), None) if !signature_required => Author::Agent(key),
-                    (Some(&key), _) if has_signed(key, session, report) => Author::Agent(key),
-                    (Some(_), _) => Author::Impostor,
+                    (Some(&key), _) if is_signed_by(key, session, report) => Author::Agent(key),
+                    (Some(_), _) => Author::BadSignature,
                 };
             }
-            changes
+            updates
         };
         match has_signatures {
-            true => self.parts.environment.aside(identify).await.map_err(|_| NodeError::Stopped),
+            true => self
+                .inner
+                .environment
+                .spawn_blocking(identify)
+                .await
+                .map_err(|_| NodeError::Stopped),
             false => Ok(identify()),
         }
     }
 
     /// The roster against which these changes are checked, and who the authors are that it lacks. While the store does
     /// not answer, agents that this node knows go on.
-    async fn roster_for(&self, tenant: &Tenant, changes: &[SourcedDelta]) -> (Arc<Roster>, Author) {
-        let clock = &self.parts.environment.clock;
-        let (copy, is_due) = self.parts.agents.recall(tenant, clock.now());
-        if (is_due || reports(changes).any(|report| !copy.0.contains_key(&report.agent)))
-            && let Some(Ok(roster)) = clock.within(PATIENCE, self.read_roster(tenant)).await
+    async fn roster_for(
+        &self,
+        tenant: &Tenant,
+        updates: &[SourcedUpdate],
+    ) -> (Arc<Roster>, Author) {
+        let clock = &self.inner.environment.clock;
+        let (cached, is_stale) = self.inner.agents.cached_roster(tenant, clock.now());
+        if (is_stale || reports(updates).any(|report| !cached.0.contains_key(&report.agent)))
+            && let Some(Ok(roster)) = clock.timeout(ROSTER_TIMEOUT, self.read_roster(tenant)).await
         {
-            return (roster, Author::Stranger);
+            return (roster, Author::UnknownAgent);
         }
-        (copy, Author::Unchecked)
+        (cached, Author::Unchecked)
     }
 
     async fn read_roster(&self, tenant: &Tenant) -> Result<Arc<Roster>, NodeError> {
-        let _turn = self.parts.agents.turn.lock().await;
-        self.ask_roster(tenant, None).await
+        let _guard = self.inner.agents.store_lock.lock().await;
+        self.sync_roster(tenant, None).await
     }
 
     async fn change_roster(&self, change: RosterChange) -> Result<Arc<Roster>, AgentError> {
-        match self.has_listed_agents() {
-            true => Err(RosterRefusal::Fixed.into()),
-            false => Ok(self.ask_roster(&self.caller.tenant, Some(change)).await?),
+        match self.has_static_roster() {
+            true => Err(RosterError::ReadOnly.into()),
+            false => Ok(self.sync_roster(&self.caller.tenant, Some(change)).await?),
         }
     }
 
     /// The roster after a change. The caller has the turn.
-    async fn ask_roster(
+    async fn sync_roster(
         &self,
         tenant: &Tenant,
         change: Option<RosterChange>,
     ) -> Result<Arc<Roster>, NodeError> {
-        let (agents, now) = (&self.parts.agents, self.parts.environment.clock.now());
-        let roster = match (&agents.listed, &self.parts.store) {
-            (Some(listed), _) => Arc::clone(listed),
+        let (agents, now) = (&self.inner.agents, self.inner.environment.clock.now());
+        let roster = match (&agents.static_roster, &self.inner.store) {
+            (Some(static_roster), _) => Arc::clone(static_roster),
             (None, Some(store)) => {
-                Arc::new(store.address.send(AskRoster { tenant: tenant.clone(), change }).await??)
+                Arc::new(store.address.send(SyncRoster { tenant: tenant.clone(), change }).await??)
             }
             (None, None) => {
-                let (mut roster, _) = agents.recall(tenant, now);
+                let (mut roster, _) = agents.cached_roster(tenant, now);
                 if let Some(change) = change {
                     Arc::make_mut(&mut roster).apply(change);
                 }
                 roster
             }
         };
-        agents.copies().insert(tenant.clone(), (Arc::clone(&roster), now.after(COPY_AGE_MAX)));
+        agents.cache().insert(tenant.clone(), (Arc::clone(&roster), now.after(ROSTER_CACHE_TTL)));
         Ok(roster)
     }
 }
 
-fn reports(changes: &[SourcedDelta]) -> impl Iterator<Item = &CostReport> {
-    changes.iter().filter_map(|change| change.report.as_deref())
+fn reports(updates: &[SourcedUpdate]) -> impl Iterator<Item = &CostReport> {
+    updates.iter().filter_map(|update| update.report.as_deref())
 }
 
-fn has_signed(key: PublicKey, session: SessionId, report: &CostReport) -> bool {
+fn is_signed_by(key: PublicKey, session: SessionId, report: &CostReport) -> bool {
     let signed = VerifyingKey::try_from(Hex(key.0)).ok().zip(report.signature);
     signed.is_some_and(|(key, signature)| {
-        key.has_signed(&signed_bytes(session, report), &Hex(*signature))
+        key.verify(&signed_bytes(session, report), &Hex(*signature))
     })
 }

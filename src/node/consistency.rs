@@ -9,10 +9,10 @@ use std::time::Duration;
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::messages::ListSessions;
 use crate::node::{Node, NodeError};
-use crate::policy::access::Right;
+use crate::policy::access::Permission;
 use crate::policy::epochs::VersionError;
-use crate::runtime::mistake::Mistake;
-use crate::session::messages::{CostsUnavailable, GetSessionStatus, Outdated, SessionHandle};
+use crate::runtime::seeded_bug::SeededBug;
+use crate::session::messages::{GetSessionStatus, Outdated, SessionError, SessionHandle};
 
 impl Node {
     /// Returns a view of the node whose reads and updates fail unless their session contains `version`.
@@ -25,21 +25,21 @@ impl Node {
     /// epoch, so the version check holds for every response that comes through it.
     pub(super) async fn find_consistent(
         &self,
-        right: Right,
+        permission: Permission,
         session: SessionId,
     ) -> Result<Arc<SessionHandle>, NodeError> {
-        let handle = self.find(right, session).await?;
+        let handle = self.find(permission, session).await?;
         self.check_lease(&handle)?;
         self.at_least.map_or(Ok(()), |required| handle.epochs.check(required))?;
         Ok(handle)
     }
 
     /// Finds a session for a read that does not wait: the required version must also have been reached.
-    pub(super) async fn find_reached(
+    pub(super) async fn find_at_version(
         &self,
         session: SessionId,
     ) -> Result<Arc<SessionHandle>, NodeError> {
-        let handle = self.find_consistent(Right::Read, session).await?;
+        let handle = self.find_consistent(Permission::Read, session).await?;
         if let Some(required) = self.at_least
             && handle.status.send(GetSessionStatus).await?.system_version < required
         {
@@ -51,25 +51,27 @@ impl Node {
     /// Fails if another node may have taken the session over. Reads check again after they have waited.
     pub(super) fn check_lease(&self, handle: &SessionHandle) -> Result<(), NodeError> {
         let is_outdated = handle.is_persisted && self.outdated_ms().is_some();
-        match is_outdated && !self.parts.environment.makes(Mistake::GoesOnWithoutLease) {
-            true => Err(CostsUnavailable::LeaseExpired.into()),
+        match is_outdated
+            && !self.inner.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
+        {
+            true => Err(SessionError::LeaseExpired.into()),
             false => Ok(()),
         }
     }
 
     /// Marks open streams while the lease is expired. The store's thread cannot do that: it may be blocked on the store.
     pub(super) fn watch_lease(&self, lease: Option<Duration>) {
-        let (Some(relay), Some(lease)) = (&self.parts.relay, lease) else { return };
+        let (Some(relay), Some(lease)) = (&self.inner.relay, lease) else { return };
         let node = self.clone();
         relay.spawn_until_drain(move || async move {
             let mut previous = None;
             loop {
-                node.parts.environment.clock.sleep(lease / 3).await;
+                node.inner.environment.clock.sleep(lease / 3).await;
                 let outdated_ms = node.outdated_ms();
                 if std::mem::replace(&mut previous, outdated_ms).or(outdated_ms).is_none() {
                     continue;
                 }
-                let Ok((handles, _)) = node.parts.directory.send(ListSessions).await else {
+                let Ok((handles, _)) = node.inner.directory.send(ListSessions).await else {
                     return;
                 };
                 for handle in handles.iter().filter(|handle| handle.is_persisted) {

@@ -1,15 +1,15 @@
 //! The actor that watches where residuals go. It keeps what sessions have announced and tells a session
 //! when its residual drifts; what is done about that is decided by
-//! [`policy::correcting`](crate::policy::correcting) and done by the session.
+//! [`policy::correction`](crate::policy::correction) and done by the session.
 
 use std::collections::BTreeMap;
 
 use actix::{Actor, Context, Handler, MessageResult};
 
 use crate::ids::SessionId;
-use crate::policy::correcting::{Drift, DriftKind};
-use crate::policy::residuals::{DriftWatch, ResidualHistory};
-use crate::session::messages::{DriftFound, ForgetResiduals, GetResiduals, Observe};
+use crate::policy::correction::{Drift, DriftKind};
+use crate::policy::residuals::{DriftMonitor, ResidualHistory};
+use crate::session::messages::{ClearResiduals, DriftDetected, GetResiduals, Observe};
 
 /// See the module. At most 24 KB for each session that it knows.
 #[derive(Default)]
@@ -20,25 +20,25 @@ pub struct DriftDetector {
 #[derive(Default)]
 struct ObservedSession {
     history: ResidualHistory,
-    watch: DriftWatch,
+    watch: DriftMonitor,
 }
 
 impl ObservedSession {
     /// The worst drift that there is, if any.
-    fn observe(&mut self, seen: &Observe) -> Option<Drift> {
-        if seen.is_new_run || !seen.judged_by_trend {
-            self.watch = DriftWatch::default();
+    fn observe(&mut self, observation: &Observe) -> Option<Drift> {
+        if observation.is_new_run || !observation.growth_means_divergence {
+            self.watch = DriftMonitor::default();
         }
         let mut trend = 0.0;
-        for state in &seen.states {
+        for state in &observation.states {
             self.history.push(*state);
-            if seen.judged_by_trend {
+            if observation.growth_means_divergence {
                 trend = self.watch.observe(state.residual_norm);
             }
         }
-        let gap = Drift { kind: DriftKind::Gap, severity: seen.gap };
+        let gap = Drift { kind: DriftKind::Gap, severity: observation.residual_gap };
         let trend = Drift { kind: DriftKind::Trend, severity: trend };
-        [gap, trend].into_iter().find(Drift::is_news)
+        [gap, trend].into_iter().find(Drift::is_significant)
     }
 }
 
@@ -49,12 +49,12 @@ impl Actor for DriftDetector {
 impl Handler<Observe> for DriftDetector {
     type Result = ();
 
-    fn handle(&mut self, seen: Observe, _: &mut Self::Context) {
-        let watched = self.sessions.entry(seen.session).or_default();
-        if let Some(drift) = watched.observe(&seen) {
-            watched.watch = DriftWatch::default();
+    fn handle(&mut self, observation: Observe, _: &mut Self::Context) {
+        let observed = self.sessions.entry(observation.session).or_default();
+        if let Some(drift) = observed.observe(&observation) {
+            observed.watch = DriftMonitor::default();
             // A session that is gone by now no longer drifts.
-            seen.reply_to.do_send(DriftFound(drift));
+            observation.reply_to.do_send(DriftDetected(drift));
         }
     }
 }
@@ -62,16 +62,16 @@ impl Handler<Observe> for DriftDetector {
 impl Handler<GetResiduals> for DriftDetector {
     type Result = MessageResult<GetResiduals>;
 
-    fn handle(&mut self, asked: GetResiduals, _: &mut Self::Context) -> Self::Result {
-        let watched = self.sessions.get(&asked.0);
-        MessageResult(watched.map(|watched| watched.history.clone()).unwrap_or_default())
+    fn handle(&mut self, message: GetResiduals, _: &mut Self::Context) -> Self::Result {
+        let observed = self.sessions.get(&message.0);
+        MessageResult(observed.map(|observed| observed.history.clone()).unwrap_or_default())
     }
 }
 
-impl Handler<ForgetResiduals> for DriftDetector {
+impl Handler<ClearResiduals> for DriftDetector {
     type Result = ();
 
-    fn handle(&mut self, forgotten: ForgetResiduals, _: &mut Self::Context) {
-        self.sessions.remove(&forgotten.0);
+    fn handle(&mut self, message: ClearResiduals, _: &mut Self::Context) {
+        self.sessions.remove(&message.0);
     }
 }

@@ -14,10 +14,10 @@ use crate::runtime::clock::Clock;
 use crate::session::timer::run_later;
 
 /// Sessions that are taken up at a time.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_TAKEOVERS: usize = 8;
 
 /// Has a session taken up.
-pub type Adopt = Box<dyn Fn(SessionId) -> LocalBoxFuture<'static, ()> + Send>;
+pub type TakeOverFn = Box<dyn Fn(SessionId) -> LocalBoxFuture<'static, ()> + Send>;
 
 /// The actor that looks for sessions whose node is gone.
 pub struct FailoverSupervisor {
@@ -26,30 +26,32 @@ pub struct FailoverSupervisor {
     pub interval: Duration,
     pub status: Recipient<GetNodeStatus>,
     pub orphans: Recipient<ListOrphans>,
-    pub adopt: Adopt,
+    pub take_over: TakeOverFn,
 }
 
 impl FailoverSupervisor {
-    fn look(&mut self, ctx: &mut Context<Self>) {
+    fn scan(&mut self, ctx: &mut Context<Self>) {
         let status = self.status.send(GetNodeStatus).into_actor(self);
         ctx.spawn(status.map(|status, supervisor, ctx| match status {
-            Ok(status) if !status.draining => supervisor.look_for(places_of(&status), ctx),
+            Ok(status) if !status.draining => {
+                supervisor.take_over_orphans(free_slots(&status), ctx)
+            }
             Ok(_) | Err(_) => ctx.stop(),
         }));
     }
 
-    fn look_for(&mut self, places: usize, ctx: &mut Context<Self>) {
-        let orphans = self.orphans.send(ListOrphans(places)).into_actor(self);
+    fn take_over_orphans(&mut self, slots: usize, ctx: &mut Context<Self>) {
+        let orphans = self.orphans.send(ListOrphans(slots)).into_actor(self);
         ctx.spawn(orphans.then(|orphans, supervisor, _| {
             // A store that does not answer is asked again.
             let orphans = orphans.ok().and_then(Result::ok).unwrap_or_default();
-            let adopted = join_all(orphans.into_iter().map(&supervisor.adopt));
-            adopted.into_actor(supervisor).map(|_, supervisor, ctx| supervisor.look_later(ctx))
+            let takeovers = join_all(orphans.into_iter().map(&supervisor.take_over));
+            takeovers.into_actor(supervisor).map(|_, supervisor, ctx| supervisor.schedule_scan(ctx))
         }));
     }
 
-    fn look_later(&mut self, ctx: &mut Context<Self>) {
-        run_later(ctx, &self.clock, self.interval, Self::look);
+    fn schedule_scan(&mut self, ctx: &mut Context<Self>) {
+        run_later(ctx, &self.clock, self.interval, Self::scan);
     }
 }
 
@@ -57,15 +59,15 @@ impl Actor for FailoverSupervisor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.look_later(ctx);
+        self.schedule_scan(ctx);
     }
 }
 
 /// How many sessions it has room for. A quarter of it is left to those who ask.
-fn places_of(status: &NodeStatus) -> usize {
-    let free = status.max_running_sessions * 3 / 4;
+fn free_slots(status: &NodeStatus) -> usize {
+    let limit = status.max_running_sessions * 3 / 4;
     match status.memory_usage_mb < 0.75 * status.memory_limit_mb {
-        true => free.saturating_sub(status.running_sessions).min(AT_ONCE),
+        true => limit.saturating_sub(status.running_sessions).min(MAX_CONCURRENT_TAKEOVERS),
         false => 0,
     }
 }

@@ -8,20 +8,20 @@ pub(super) mod hub;
 
 use crate::ids::{FeedName, SessionId};
 use crate::node::{Node, NodeError};
-use crate::policy::access::Right;
+use crate::policy::access::Permission;
 use crate::policy::durability::Persistence;
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::status::SessionStatus;
-use crate::runtime::feed_log::{FeedId, FeedVerdict};
-use crate::session::messages::{CostsUnavailable, FeedProgress, GetSessionStatus, SessionHandle};
-use crate::session::solve::SourcedDelta;
+use crate::runtime::feed_log::{AppendOutcome, FeedId};
+use crate::session::messages::{FeedProgress, GetSessionStatus, SessionError, SessionHandle};
+use crate::session::solve::SourcedUpdate;
 
 /// What became of updates of a feed, in their order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Published {
-    pub verdicts: Vec<FeedVerdict>,
+pub struct FeedReceipt {
+    pub verdicts: Vec<AppendOutcome>,
     /// Whether they outlast the process; none where nothing is kept.
-    pub standing: Option<Persistence>,
+    pub persistence: Option<Persistence>,
 }
 
 impl Node {
@@ -32,34 +32,34 @@ impl Node {
     pub async fn publish(
         &self,
         feed: FeedName,
-        updates: Vec<SourcedDelta>,
-    ) -> Result<Published, NodeError> {
-        self.require(Right::Change)?;
+        updates: Vec<SourcedUpdate>,
+    ) -> Result<FeedReceipt, NodeError> {
+        self.require(Permission::Change)?;
         let feed = FeedId { tenant: self.caller.tenant.clone(), name: feed };
-        let verdicts = self.parts.feeds.append(&feed, updates).await?.verdicts;
-        Ok(Published { verdicts, standing: self.parts.feeds.standing() })
+        let verdicts = self.inner.feeds.append(&feed, updates).await?.outcomes;
+        Ok(FeedReceipt { verdicts, persistence: self.inner.feeds.persistence() })
     }
 
     /// Sets the cursors of a new session behind all that its feeds hold.
-    pub(super) async fn place_cursors(&self, cursors: &mut [FeedCursor]) -> Result<(), NodeError> {
+    pub(super) async fn init_cursors(&self, cursors: &mut [FeedCursor]) -> Result<(), NodeError> {
         for cursor in cursors {
             let feed = FeedId { tenant: self.caller.tenant.clone(), name: cursor.feed.clone() };
             // A write, so that the feed lasts as long as the session may.
-            cursor.position = self.parts.feeds.append(&feed, vec![]).await?.head;
+            cursor.position = self.inner.feeds.append(&feed, vec![]).await?.head;
         }
         Ok(())
     }
 
     /// The status of a session when it has decided on all that its feeds hold now, or has ended.
-    pub(super) async fn catch_up_here(
+    pub(super) async fn catch_up_local(
         &self,
         session: SessionId,
     ) -> Result<SessionStatus, NodeError> {
         loop {
-            let handle = self.find(Right::Read, session).await?;
+            let handle = self.find(Permission::Read, session).await?;
             match self.await_follower(&handle).await? {
-                Some(CostsUnavailable::Parked) => {}
-                None | Some(CostsUnavailable::Ended) => {
+                Some(SessionError::Evicted) => {}
+                None | Some(SessionError::Ended) => {
                     return Ok(handle.status.send(GetSessionStatus).await?);
                 }
                 Some(unavailable) => return Err(unavailable.into()),
@@ -71,13 +71,13 @@ impl Node {
     async fn await_follower(
         &self,
         handle: &SessionHandle,
-    ) -> Result<Option<CostsUnavailable>, NodeError> {
+    ) -> Result<Option<SessionError>, NodeError> {
         let Some(mut progress) = handle.feeds.clone() else { return Ok(None) };
         let positions = progress.borrow().positions.clone();
-        for (at, (feed, position)) in positions.into_iter().enumerate() {
-            let head = self.parts.feeds.head(&feed, position).await?;
-            let is_over = |it: &FeedProgress| it.stopped.is_some() || it.positions[at].1 >= head;
-            progress.wait_for(is_over).await.map_err(|_| NodeError::Stopped)?;
+        for (index, (feed, position)) in positions.into_iter().enumerate() {
+            let head = self.inner.feeds.head(&feed, position).await?;
+            let is_done = |it: &FeedProgress| it.stopped.is_some() || it.positions[index].1 >= head;
+            progress.wait_for(is_done).await.map_err(|_| NodeError::Stopped)?;
         }
         Ok(progress.borrow().stopped)
     }

@@ -9,18 +9,18 @@ use tokio::sync::mpsc;
 
 use crate::protocol::status::NodeTotals;
 use crate::runtime::clock::Clock;
-use crate::runtime::event::{Event, SubscriberLeft};
+use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::recorder::{EventSink, Record};
 use crate::runtime::recording::Recording;
 
 /// Records between the actors and the recorder; beyond it records are dropped and counted.
-const RECORDS_IN_FLIGHT: usize = 8_192;
+const QUEUE_CAPACITY: usize = 8_192;
 
 /// Between two looks at the queue, which holds what two million events a second leave in that time.
-const REST: Duration = Duration::from_millis(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 /// After so many looks at an empty queue the next record wakes its reader.
-const QUIET_LOOKS: usize = 25;
+const MAX_IDLE_POLLS: usize = 25;
 
 /// What was counted since the node started. Written by the recorder, read by anyone.
 #[derive(Debug, Default)]
@@ -30,15 +30,15 @@ pub struct Totals {
     costs_accepted: AtomicU64,
     worker_failures: AtomicU64,
     corrections: AtomicU64,
-    copies_fetched: AtomicU64,
+    replicas_fetched: AtomicU64,
     store_failures: AtomicU64,
     frames_conflated: AtomicU64,
-    listeners_stalled: AtomicU64,
+    subscribers_stalled: AtomicU64,
     records_dropped: AtomicU64,
 }
 
 impl Totals {
-    pub fn read(&self) -> NodeTotals {
+    pub fn snapshot(&self) -> NodeTotals {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         NodeTotals {
             quanta_total: count(&self.quanta),
@@ -46,10 +46,10 @@ impl Totals {
             costs_accepted_total: count(&self.costs_accepted),
             worker_failures_total: count(&self.worker_failures),
             corrections_total: count(&self.corrections),
-            replicas_fetched_total: count(&self.copies_fetched),
+            replicas_fetched_total: count(&self.replicas_fetched),
             store_failures_total: count(&self.store_failures),
             frames_conflated_total: count(&self.frames_conflated),
-            subscribers_stalled_total: count(&self.listeners_stalled),
+            subscribers_stalled_total: count(&self.subscribers_stalled),
             records_dropped_total: count(&self.records_dropped),
         }
     }
@@ -68,11 +68,11 @@ impl Totals {
                 add(&self.worker_failures, 1);
             }
             Event::Corrected { .. } => add(&self.corrections, 1),
-            Event::ReplicaFetched { .. } => add(&self.copies_fetched, 1),
+            Event::ReplicaFetched { .. } => add(&self.replicas_fetched, 1),
             Event::DurabilityLost { .. } => add(&self.store_failures, 1),
             Event::FramesConflated { count, .. } => add(&self.frames_conflated, *count),
-            Event::SubscriberLeft { cause: SubscriberLeft::Stalled, .. } => {
-                add(&self.listeners_stalled, 1);
+            Event::SubscriberLeft { cause: LeaveReason::Stalled, .. } => {
+                add(&self.subscribers_stalled, 1);
             }
             Event::SessionOpened { .. }
             | Event::SessionEnded { .. }
@@ -93,7 +93,7 @@ impl Totals {
             | Event::Relayed { .. }
             | Event::LinkRejected { .. }
             | Event::ReplicaMismatch { .. }
-            | Event::Contradicted { .. }
+            | Event::ValidatorContradicted { .. }
             | Event::QuorumMissed { .. }
             | Event::ValidatorUnverified { .. }
             | Event::ValidatorsMissing { .. }
@@ -118,7 +118,7 @@ impl EventSink for ChannelSink {
         }
     }
 
-    fn is_read(&self) -> bool {
+    fn is_drained(&self) -> bool {
         self.records.capacity() == self.records.max_capacity()
     }
 }
@@ -138,7 +138,7 @@ struct Reader {
 
 /// A sink for actors, the queue behind it, and the totals it will keep.
 pub fn recorder() -> (Arc<dyn EventSink>, RecorderQueue, Arc<Totals>) {
-    let (sender, records) = mpsc::channel(RECORDS_IN_FLIGHT);
+    let (sender, records) = mpsc::channel(QUEUE_CAPACITY);
     let totals = Arc::new(Totals::default());
     let sink = Arc::new(ChannelSink { records: sender, totals: Arc::clone(&totals) });
     (sink, RecorderQueue { records, totals: Arc::clone(&totals) }, totals)
@@ -158,11 +158,11 @@ impl Reader {
     /// Resolves when nobody can record anything any more.
     async fn run(mut self, clock: Clock) {
         let mut batch = Vec::new();
-        while self.records.recv_many(&mut batch, RECORDS_IN_FLIGHT).await > 0 {
-            self.take(&batch);
+        while self.records.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
+            self.process(&batch);
             batch.clear();
-            for _ in 0..QUIET_LOOKS {
-                clock.sleep(REST).await;
+            for _ in 0..MAX_IDLE_POLLS {
+                clock.sleep(POLL_INTERVAL).await;
                 if !self.records.is_empty() {
                     break;
                 }
@@ -170,23 +170,23 @@ impl Reader {
         }
     }
 
-    fn take(&mut self, records: &[Record]) {
-        records.iter().for_each(|record| self.count(record));
-        self.write_down(records);
+    fn process(&mut self, records: &[Record]) {
+        records.iter().for_each(|record| self.count_and_log(record));
+        self.write_recording(records);
     }
 
     /// A recording that is full or can no longer be written ends; the server goes on.
-    fn write_down(&mut self, records: &[Record]) {
+    fn write_recording(&mut self, records: &[Record]) {
         let Some(recording) = &mut self.recording else { return };
-        let mut has_room = true;
+        let mut has_space = true;
         let written = records.iter().try_for_each(|record| {
-            if has_room {
-                has_room = recording.write(record)?;
+            if has_space {
+                has_space = recording.write(record)?;
             }
             Ok(())
         });
         match written.and_then(|()| recording.flush()) {
-            Ok(()) if has_room => {}
+            Ok(()) if has_space => {}
             Ok(()) => {
                 tracing::warn!("the recording is full");
                 self.recording = None;
@@ -198,7 +198,7 @@ impl Reader {
         }
     }
 
-    fn count(&self, record: &Record) {
+    fn count_and_log(&self, record: &Record) {
         let Record { node, event, .. } = record;
         self.totals.add(event);
         match event {
@@ -209,7 +209,7 @@ impl Reader {
             Event::PeerLost { .. }
             | Event::LinkRejected { .. }
             | Event::ReplicaMismatch { .. }
-            | Event::Contradicted { .. }
+            | Event::ValidatorContradicted { .. }
             | Event::QuorumMissed { .. }
             | Event::ValidatorUnverified { .. }
             | Event::ValidatorsMissing { .. }
@@ -248,7 +248,7 @@ impl Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        let left: Vec<Record> = std::iter::from_fn(|| self.records.try_recv().ok()).collect();
-        self.take(&left);
+        let remaining: Vec<Record> = std::iter::from_fn(|| self.records.try_recv().ok()).collect();
+        self.process(&remaining);
     }
 }

@@ -7,9 +7,9 @@
 //! - `validators` finds the witnesses of the sessions that are certified.
 //! - `serving` answers other nodes. It never relays: a request for a session that is not here goes back to its asker.
 
-mod room;
-mod search;
-mod serving;
+mod owner_lookup;
+mod server;
+mod spillover;
 mod streams;
 mod updates;
 mod validators;
@@ -24,71 +24,71 @@ use tokio::sync::watch;
 
 use crate::ids::SessionId;
 use crate::node::messages::{RefreshPeers, RevokeLease};
-use crate::node::{Node, Placement, Store};
-use crate::policy::access::Right;
-use crate::protocol::status::{RefusedLinks, SessionStatus};
+use crate::node::{Node, Placement, StoreHandle};
+use crate::policy::access::Permission;
+use crate::protocol::status::{RejectedLinks, SessionStatus};
 use crate::runtime::clock::Clock;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
 use crate::runtime::storage::{Contact, NodeAddress, Peer};
-use crate::runtime::tasks::{Spawner, TaskHost, first_of};
+use crate::runtime::tasks::{Spawner, TaskHost, race};
 use crate::runtime::watched::Watched;
-use crate::session::messages::OpenRefused;
-use crate::swarm::connection::{Endpoint, LinkFault};
-use crate::swarm::message::{Answer, Question, Reply, Request, Task};
+use crate::session::messages::OpenError;
+use crate::swarm::connection::{LinkContext, LinkError};
+use crate::swarm::message::{Operation, Query, Reply, Request, Response};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::peers::{Call, Peers};
-use room::Transit;
-use search::{Owner, Search};
+use owner_lookup::{Owner, OwnerLookup};
+use spillover::TransitBudget;
 
 /// What a node of a swarm has to reach the others.
 pub struct Relay {
-    endpoint: Arc<Endpoint>,
+    link_context: Arc<LinkContext>,
     peers: Arc<Peers>,
     spawner: Spawner,
-    store: Store,
+    store: StoreHandle,
     config: NodeConfig,
-    transit: Transit,
-    validation: Option<validators::Validation>,
+    transit_budget: TransitBudget,
+    validator_registry: Option<validators::ValidatorRegistry>,
     /// Where sessions were found last.
     routes: Mutex<BTreeMap<SessionId, Contact>>,
     /// Begins when the node drains. Each stream to a client holds it up.
-    draining: Stage,
+    draining: ShutdownPhase,
     /// Begins when the node has drained. Each connection from another node holds it up.
-    leaving: Stage,
+    closing: ShutdownPhase,
 }
 
 /// A stage of a node's shutdown.
 #[derive(Default)]
-struct Stage {
-    has_begun: Watched<bool>,
-    holders: watch::Sender<()>,
+struct ShutdownPhase {
+    has_started: Watched<bool>,
+    guards: watch::Sender<()>,
 }
 
-impl Stage {
+impl ShutdownPhase {
     /// Begins it. Resolves when nobody holds it up.
-    async fn pass(&self) {
-        self.has_begun.replace(true);
-        self.holders.closed().await;
+    async fn start_and_wait(&self) {
+        self.has_started.replace(true);
+        self.guards.closed().await;
     }
 
     /// Holds it up until the result is dropped.
-    fn hold(&self) -> watch::Receiver<()> {
-        self.holders.subscribe()
+    fn guard(&self) -> watch::Receiver<()> {
+        self.guards.subscribe()
     }
 
-    fn has_begun(&self) -> bool {
-        *self.has_begun.borrow()
+    fn has_started(&self) -> bool {
+        *self.has_started.borrow()
     }
 
-    async fn begun(&self) {
-        self.has_begun.find(|is_so| is_so.then_some(())).await;
+    async fn started(&self) {
+        self.has_started.wait_for(|has_started| has_started.then_some(())).await;
     }
 }
 
 /// The sessions of a swarm.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Listing {
+pub struct SessionList {
     pub sessions: Vec<SessionStatus>,
     /// The sessions of these are missing.
     pub unreachable_nodes: Vec<NodeAddress>,
@@ -96,14 +96,14 @@ pub struct Listing {
 
 /// Why a request has no answer.
 #[derive(Debug)]
-enum Failure {
+enum RelayError {
     /// This node has refused it, or does not know where to send it.
-    Here(NodeError),
+    Local(NodeError),
     /// Another node has refused it.
-    There(Contact, NodeError),
-    NotSent(Contact, LinkFault),
+    Remote(Contact, NodeError),
+    NotSent(Contact, LinkError),
     /// It was sent, and may have been carried out.
-    Unanswered(Contact),
+    NoResponse(Contact),
 }
 
 impl fmt::Debug for Relay {
@@ -118,121 +118,126 @@ impl Relay {
         config: &NodeConfig,
         environment: &Environment,
         placement: Placement,
-        store: Store,
+        store: StoreHandle,
         lease: Duration,
     ) -> Option<Arc<Self>> {
         let links = environment.links.clone()?;
-        let endpoint = Arc::new(Endpoint::new(environment.clone(), lease));
-        let spawner = Spawner(placement.place().start(|_| TaskHost));
+        let link_context = Arc::new(LinkContext::new(environment.clone(), lease));
+        let spawner = Spawner(placement.executor().start(|_| TaskHost));
         let health = Arc::clone(&store.health);
         let has_lease =
             Box::new(move |key| health.find_peer(|peer| peer.key == Some(key)).is_some());
-        let peers = Peers::new(Arc::clone(&endpoint), links, spawner.clone(), has_lease);
-        let (routes, draining, leaving) = Default::default();
+        let peers = Peers::new(Arc::clone(&link_context), links, spawner.clone(), has_lease);
+        let (routes, draining, closing) = Default::default();
         let relay = Arc::new(Self {
-            endpoint,
+            link_context,
             peers,
             spawner,
             store,
             config: config.clone(),
-            transit: Transit::default(),
-            validation: validators::Validation::start(config, environment, placement),
+            transit_budget: TransitBudget::default(),
+            validator_registry: validators::ValidatorRegistry::start(
+                config,
+                environment,
+                placement,
+            ),
             routes,
             draining,
-            leaving,
+            closing,
         });
-        let own = Arc::clone(&relay);
-        relay.spawn_until_drain(move || async move { own.meet_newcomers().await });
+        let task_relay = Arc::clone(&relay);
+        relay.spawn_until_drain(move || async move { task_relay.discover_peers().await });
         Some(relay)
     }
 
     /// Runs a background task until the node starts to drain.
     pub(super) fn spawn_until_drain<F: Future<Output = ()> + 'static>(
         self: &Arc<Self>,
-        task: impl FnOnce() -> F + Send + 'static,
+        operation: impl FnOnce() -> F + Send + 'static,
     ) {
         let relay = Arc::clone(self);
-        self.spawner.spawn(move || async move { first_of(relay.draining.begun(), task()).await });
+        self.spawner
+            .spawn(move || async move { race(relay.draining.started(), operation()).await });
     }
 
     /// A node that is met reads the leases. So the others know this one at once, and take its links if the store fails.
-    async fn meet_newcomers(&self) {
+    async fn discover_peers(&self) {
         self.refresh_peers().await;
         loop {
-            let meet = async |peer| {
-                self.peers.meet(peer).await;
-                self.get_to_know(peer).await;
+            let greet = async |peer| {
+                self.peers.first_contact(peer).await;
+                self.identify_peer(peer).await;
             };
-            join_all(self.others().iter().filter_map(Peer::contact).map(meet)).await;
-            self.clock().sleep(self.endpoint.lease / 3).await;
+            join_all(self.other_nodes().iter().filter_map(Peer::contact).map(greet)).await;
+            self.clock().sleep(self.link_context.lease / 3).await;
         }
     }
 
     /// Ends the streams of this node's clients. Resolves when they have their ends, or at the drain limit.
     pub async fn drain(&self) {
-        self.clock().within(self.config.drain_timeout, self.draining.pass()).await;
+        self.clock().timeout(self.config.drain_timeout, self.draining.start_and_wait()).await;
     }
 
     /// Resolves when other nodes have all their answers, so that no outcome is unknown; or after a lease.
-    pub async fn leave(&self) {
-        self.clock().within(self.endpoint.lease, self.leaving.pass()).await;
+    pub async fn close_links(&self) {
+        self.clock().timeout(self.link_context.lease, self.closing.start_and_wait()).await;
     }
 
     fn clock(&self) -> &Clock {
-        &self.endpoint.environment.clock
+        &self.link_context.environment.clock
     }
 
     fn is_draining(&self) -> bool {
-        self.draining.has_begun()
+        self.draining.has_started()
     }
 
     /// What comes of `work`, unless the node drains before.
     async fn unless_draining<T>(
         &self,
-        work: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
-        let drains = async {
-            self.draining.begun().await;
-            Err(Failure::Here(OpenRefused::Draining.into()))
+        work: impl Future<Output = Result<T, RelayError>>,
+    ) -> Result<T, RelayError> {
+        let draining = async {
+            self.draining.started().await;
+            Err(RelayError::Local(OpenError::Draining.into()))
         };
-        first_of(drains, work).await
+        race(draining, work).await
     }
 
     /// The other nodes, as the store has named them last.
-    fn others(&self) -> Vec<Peer> {
-        self.store.health.swarm().map_or_else(Vec::new, |swarm| swarm.others)
+    fn other_nodes(&self) -> Vec<Peer> {
+        self.store.health.membership().map_or_else(Vec::new, |swarm| swarm.others)
     }
 
     /// Has this lease renewed and the others read again: a node may have joined a moment ago.
     pub async fn refresh_peers(&self) {
         let refreshed = self.store.address.send(RefreshPeers { since: self.clock().now() });
         // While the store does not answer, what it has said last has to do.
-        self.clock().within(self.endpoint.lease / 3, refreshed).await;
+        self.clock().timeout(self.link_context.lease / 3, refreshed).await;
     }
 }
 
 impl Node {
     /// Connections with other nodes that this one has ended; none where it has no links.
-    pub fn rejected_links(&self) -> Option<RefusedLinks> {
-        self.parts.relay.as_ref().map(|relay| relay.endpoint.refused())
+    pub fn rejected_links(&self) -> Option<RejectedLinks> {
+        self.inner.relay.as_ref().map(|relay| relay.link_context.rejected())
     }
 
     /// At most `limit` sessions: those of this node, oldest first and parked ones last, then those of the others.
     ///
     /// # Errors
     /// [`NodeError::Forbidden`].
-    pub async fn list(&self, limit: usize) -> Result<Listing, NodeError> {
+    pub async fn list(&self, limit: usize) -> Result<SessionList, NodeError> {
         let mut listing =
-            Listing { sessions: self.list_here(limit).await?, unreachable_nodes: vec![] };
-        let Some(relay) = &self.parts.relay else { return Ok(listing) };
+            SessionList { sessions: self.list_local(limit).await?, unreachable_nodes: vec![] };
+        let Some(relay) = &self.inner.relay else { return Ok(listing) };
         relay.refresh_peers().await;
-        let others = relay.others();
-        let asked = others
-            .iter()
-            .map(async |peer| self.ask_peer(relay, peer.contact()?, Task::List(limit)).await.ok());
-        for (peer, answer) in others.iter().zip(join_all(asked).await) {
-            match answer {
-                Some(Answer::Sessions(theirs)) => listing.sessions.extend(theirs),
+        let other_nodes = relay.other_nodes();
+        let requests = other_nodes.iter().map(async |peer| {
+            self.request_peer(relay, peer.contact()?, Operation::List(limit)).await.ok()
+        });
+        for (peer, response) in other_nodes.iter().zip(join_all(requests).await) {
+            match response {
+                Some(Response::Sessions(sessions)) => listing.sessions.extend(sessions),
                 _ => listing.unreachable_nodes.push(peer.address),
             }
         }
@@ -241,70 +246,73 @@ impl Node {
     }
 
     /// The answer of a session, wherever it is.
-    pub(super) async fn answer(&self, session: SessionId, question: Question) -> Reply {
-        self.require(question.right())?;
+    pub(super) async fn query(&self, session: SessionId, query: Query) -> Reply {
+        self.require(query.required_permission())?;
         // Boxed, so that a node alone does not pay for the size of these futures.
-        match (&self.parts.relay, question) {
-            (None, question) => self.answer_here(session, question).await,
-            (Some(relay), Question::Costs(updates)) => {
-                Box::pin(self.relay_updates(relay, session, updates)).await.map(Answer::Verdicts)
+        match (&self.inner.relay, query) {
+            (None, query) => self.query_local(session, query).await,
+            (Some(relay), Query::Update(updates)) => {
+                Box::pin(self.relay_updates(relay, session, updates)).await.map(Response::Verdicts)
             }
-            (Some(relay), question) => {
-                Box::pin(self.relay_question(relay, session, question)).await
-            }
+            (Some(relay), query) => Box::pin(self.relay_query(relay, session, query)).await,
         }
     }
 
     /// Has a question answered that may be asked twice.
-    async fn relay_question(&self, relay: &Relay, session: SessionId, question: Question) -> Reply {
-        let (mut search, deletes) =
-            (Search::new(self, relay, session), question == Question::Delete);
+    async fn relay_query(&self, relay: &Relay, session: SessionId, query: Query) -> Reply {
+        let (mut lookup, is_delete) =
+            (OwnerLookup::new(self, relay, session), query == Query::Delete);
         let error = loop {
-            let answered = match search.owner().await {
-                Ok(owner) => self.ask_owner(relay, owner, session, question.clone()).await,
+            let result = match lookup.owner().await {
+                Ok(owner) => self.query_owner(relay, owner, session, query.clone()).await,
                 // What has ended here may still be in the store, and what has no room here can be deleted.
-                Err(Failure::Here(
-                    NodeError::UnknownSession(_) | NodeError::Refused(OpenRefused::Overloaded(_)),
-                )) if deletes => {
-                    self.ask_owner(relay, Owner::ThisNode, session, Question::Delete).await
+                Err(RelayError::Local(
+                    NodeError::UnknownSession(_) | NodeError::Rejected(OpenError::Overloaded(_)),
+                )) if is_delete => {
+                    self.query_owner(relay, Owner::ThisNode, session, Query::Delete).await
                 }
                 Err(failure) => Err(failure),
             };
-            match answered {
-                Ok(answer) => return Ok(answer),
+            match result {
+                Ok(response) => return Ok(response),
                 Err(failure) => {
-                    if let Err(error) = search.go_on_after(failure).await {
+                    if let Err(error) = lookup.retry_after(failure).await {
                         break error;
                     }
                 }
             }
         };
         match error {
-            NodeError::UnknownSession(_) if deletes && search.has_lost_an_answer() => {
-                Ok(Answer::Deleted)
+            NodeError::UnknownSession(_) if is_delete && lookup.has_lost_response() => {
+                Ok(Response::Deleted)
             }
             error => Err(error),
         }
     }
 
-    async fn ask_owner(
+    async fn query_owner(
         &self,
         relay: &Relay,
         owner: Owner,
         session: SessionId,
-        question: Question,
-    ) -> Result<Answer, Failure> {
+        query: Query,
+    ) -> Result<Response, RelayError> {
         let Owner::Peer(peer) = owner else {
-            return self.answer_here(session, question).await.map_err(Failure::Here);
+            return self.query_local(session, query).await.map_err(RelayError::Local);
         };
-        let only_reads = question.right() == Right::Read;
-        let asked = self.ask_peer(relay, peer, Task::Answer(session, question));
+        let is_read_only = query.required_permission() == Permission::Read;
+        let request = self.request_peer(relay, peer, Operation::Query(session, query));
         // A reader may wait for minutes.
-        if only_reads { relay.unless_draining(asked).await } else { asked.await }
+        if is_read_only { relay.unless_draining(request).await } else { request.await }
     }
 
-    async fn ask_peer(&self, relay: &Relay, peer: Contact, task: Task) -> Result<Answer, Failure> {
-        Ok(self.call(relay, peer, task).await?.0)
+    async fn request_peer(
+        &self,
+        relay: &Relay,
+        peer: Contact,
+        operation: Operation,
+    ) -> Result<Response, RelayError> {
+        Ok(self.call(relay, peer, operation).await?.0)
     }
 
     /// The first answer of a peer, and the call over which more may come.
@@ -312,21 +320,21 @@ impl Node {
         &self,
         relay: &Relay,
         peer: Contact,
-        task: Task,
-    ) -> Result<(Answer, Call), Failure> {
+        operation: Operation,
+    ) -> Result<(Response, Call), RelayError> {
         let request = Request {
             caller: Arc::clone(&self.caller),
             hops: self.hops.saturating_add(1),
             at_least: self.at_least,
-            task,
+            operation,
         };
-        let mut call = relay.peers.call(peer, request).await.map_err(|fault| {
-            if fault == LinkFault::Refused {
+        let mut call = relay.peers.call(peer, request).await.map_err(|error| {
+            if error == LinkError::ConnectionRefused {
                 relay.store.address.do_send(RevokeLease(peer));
             }
-            Failure::NotSent(peer, fault)
+            RelayError::NotSent(peer, error)
         })?;
-        let reply = call.reply().await.map_err(|_| Failure::Unanswered(peer))?;
-        Ok((reply.map_err(|error| Failure::There(peer, error))?, call))
+        let reply = call.reply().await.map_err(|_| RelayError::NoResponse(peer))?;
+        Ok((reply.map_err(|error| RelayError::Remote(peer, error))?, call))
     }
 }

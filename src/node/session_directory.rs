@@ -6,8 +6,8 @@
 //! session that grew last. One that is kept waits in the store for a node with room; any other ends with the reason
 //! `memory_budget`. While the directory waits, the node may hold more than its limit by as much as it waits for.
 
-mod openings;
-mod parked;
+mod admission_queue;
+mod evicted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,23 +19,25 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::ids::SessionId;
 use crate::node::messages::{
-    DeleteSession, Deletion, Drain, FindSession, Found, GetNodeStatus, GetRoom, LetGo, ListSessions,
+    DeleteOutcome, DeleteSession, Drain, FindSession, GetCapacity, GetNodeStatus, ListSessions,
+    ReleaseAll, SessionLookup,
 };
-use crate::policy::admission::{self, Capacity, Growth, Load, Room};
+use crate::policy::admission::{self, Capacity, FreeCapacity, GrowthDecision, Load};
 use crate::protocol::frame::EndReason;
 use crate::protocol::status::NodeStatus;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
-use crate::runtime::event::{Event, SessionRemoved};
-use crate::runtime::mistake::Mistake;
+use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
+use crate::runtime::seeded_bug::SeededBug;
 use crate::session::messages::{
-    ForgetKept, ForgetResiduals, SessionEnded, SessionGrew, SessionHandle, SessionSeed, StopSession,
+    ClearResiduals, DeleteStored, SessionEnded, SessionHandle, SessionMemoryChanged, SessionSeed,
+    StopSession,
 };
 use crate::session::session_index::SessionIndex;
 use crate::session::timer::run_later;
-use openings::Openings;
-use parked::{Parked, Travellers};
+use admission_queue::AdmissionQueue;
+use evicted::{EvictedEntry, Waiters};
 
 /// Starts the actor of a new session and tells how to reach it.
 pub type StartSession = Box<dyn Fn(SessionSeed) -> SessionHandle + Send>;
@@ -48,22 +50,22 @@ pub struct SessionDirectory {
     drain_timeout: Duration,
     start_session: StartSession,
     /// To the store, where there is one.
-    forget_kept: Option<Recipient<ForgetKept>>,
+    delete_stored: Option<Recipient<DeleteStored>>,
     /// To a store that other nodes share.
-    let_go: Option<Recipient<LetGo>>,
+    release_all: Option<Recipient<ReleaseAll>>,
     session_ids: ChaCha8Rng,
     sessions: BTreeMap<SessionId, Entry>,
     /// Those of them that can be reached, for everybody.
     index: SessionIndex,
-    parked: BTreeMap<SessionId, Parked>,
+    evicted: BTreeMap<SessionId, EvictedEntry>,
     /// Sessions in a shared store that cannot be gone on with here.
     unreadable: BTreeSet<SessionId>,
-    openings_waiting: Openings,
+    admission_queue: AdmissionQueue,
     /// Grew beyond the limit while memory was about to come back; who grew last is last.
-    waiting: Vec<SessionId>,
+    over_limit: Vec<SessionId>,
     /// Counts openings, so that sessions can be listed and evicted in order.
-    openings: u64,
-    refusals: u64,
+    opened_total: u64,
+    rejected_total: u64,
     running: usize,
     memory_bytes: u64,
     is_draining: bool,
@@ -72,7 +74,7 @@ pub struct SessionDirectory {
 
 struct Entry {
     handle: Arc<SessionHandle>,
-    opening: u64,
+    open_order: u64,
     memory_bytes: u64,
     ended: Option<Moment>,
     /// Nothing of it is out at a worker any more.
@@ -84,25 +86,25 @@ struct Entry {
     /// It could be parked.
     is_idle: bool,
     /// It was told to, and who asked for it since waits for what comes of that.
-    parking: Option<Travellers>,
+    eviction_waiters: Option<Waiters>,
 }
 
 impl Entry {
     /// It has ended or was told to, and gives its memory back as soon as nothing of it is out.
-    fn is_returning(&self) -> bool {
-        self.is_over() && !self.is_released
+    fn is_releasing(&self) -> bool {
+        self.is_terminating() && !self.is_released
     }
 
-    fn is_over(&self) -> bool {
+    fn is_terminating(&self) -> bool {
         self.ended.is_some() || self.is_deleted || self.stopped_at_bytes.is_some()
     }
 
-    fn is_evictable(&self) -> bool {
+    fn is_purgeable(&self) -> bool {
         self.ended.is_some() && self.is_released && !self.is_deleted
     }
 
-    fn is_parkable(&self) -> bool {
-        self.is_idle && self.parking.is_none() && !self.is_over()
+    fn is_evictable(&self) -> bool {
+        self.is_idle && self.eviction_waiters.is_none() && !self.is_terminating()
     }
 }
 
@@ -114,30 +116,30 @@ impl SessionDirectory {
         environment: Environment,
         config: &NodeConfig,
         start_session: StartSession,
-        forget_kept: Option<Recipient<ForgetKept>>,
-        let_go: Option<Recipient<LetGo>>,
+        delete_stored: Option<Recipient<DeleteStored>>,
+        release_all: Option<Recipient<ReleaseAll>>,
         index: SessionIndex,
     ) -> Self {
         Self {
             capacity: Capacity {
                 max_running_sessions: config.max_running_sessions,
-                ended_sessions_max: config.ended_sessions_max,
+                max_ended_sessions: config.max_ended_sessions,
                 max_memory_bytes: config.max_memory_bytes,
             },
             retention: config.ended_session_retention,
             drain_timeout: config.drain_timeout,
             start_session,
-            forget_kept,
-            let_go,
+            delete_stored,
+            release_all,
             session_ids: environment.entropy.stream("session_id"),
             sessions: BTreeMap::new(),
             index,
-            parked: BTreeMap::new(),
+            evicted: BTreeMap::new(),
             unreadable: BTreeSet::new(),
-            openings_waiting: Openings::default(),
-            waiting: Vec::new(),
-            openings: 0,
-            refusals: 0,
+            admission_queue: AdmissionQueue::default(),
+            over_limit: Vec::new(),
+            opened_total: 0,
+            rejected_total: 0,
             running: 0,
             memory_bytes: 0,
             is_draining: false,
@@ -153,15 +155,15 @@ impl SessionDirectory {
             ..Load::default()
         };
         for entry in self.sessions.values() {
-            if entry.is_evictable() {
+            if entry.is_purgeable() {
                 load.ended_sessions += 1;
-                load.evictable_bytes += entry.memory_bytes;
-            } else if entry.is_returning() {
-                load.returning_bytes += entry.memory_bytes;
-            } else if entry.parking.is_some() {
-                load.leaving_sessions += 1;
-                load.leaving_bytes += entry.memory_bytes;
-            } else if entry.is_parkable() {
+                load.purgeable_bytes += entry.memory_bytes;
+            } else if entry.is_releasing() {
+                load.releasing_bytes += entry.memory_bytes;
+            } else if entry.eviction_waiters.is_some() {
+                load.evicting_sessions += 1;
+                load.evicting_bytes += entry.memory_bytes;
+            } else if entry.is_evictable() {
                 load.idle_sessions += 1;
                 load.idle_bytes += entry.memory_bytes;
             }
@@ -170,29 +172,29 @@ impl SessionDirectory {
     }
 
     /// What does not give way when memory is short.
-    fn lasting_bytes(&self) -> u64 {
-        let Load { evictable_bytes, idle_bytes, leaving_bytes, .. } = self.load();
-        self.memory_bytes - evictable_bytes - idle_bytes - leaving_bytes
+    fn unreclaimable_bytes(&self) -> u64 {
+        let Load { purgeable_bytes, idle_bytes, evicting_bytes, .. } = self.load();
+        self.memory_bytes - purgeable_bytes - idle_bytes - evicting_bytes
     }
 
     /// Makes room for those that grew, lets them wait for what is about to come back, or stops who grew
     /// last; the others are judged again when its memory is free.
-    fn settle_growth(&mut self) {
-        while let Some(&session) = self.waiting.last() {
+    fn enforce_memory_limit(&mut self) {
+        while let Some(&session) = self.over_limit.last() {
             if self.memory_bytes <= self.capacity.max_memory_bytes
-                || self.environment.makes(Mistake::IgnoresMemoryLimit)
+                || self.environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit)
             {
                 // As nearly always; the load is a look at all sessions.
-                self.waiting.clear();
+                self.over_limit.clear();
                 return;
             }
-            match admission::after_growth(self.load(), self.capacity) {
-                Growth::Fits => self.waiting.clear(),
-                Growth::AwaitReturn => return,
-                Growth::EvictOldestEnded => self.evict_oldest_ended(),
-                Growth::ParkLargestIdle => self.park_largest_idle(),
-                Growth::EndSession => {
-                    self.waiting.pop();
+            match admission::decide_after_growth(self.load(), self.capacity) {
+                GrowthDecision::Fits => self.over_limit.clear(),
+                GrowthDecision::AwaitRelease => return,
+                GrowthDecision::PurgeOldestEnded => self.purge_oldest_ended(),
+                GrowthDecision::EvictLargestIdle => self.evict_largest_idle(),
+                GrowthDecision::EndSession => {
+                    self.over_limit.pop();
                     if let Some(entry) = self.sessions.get_mut(&session) {
                         entry.stopped_at_bytes = Some(entry.memory_bytes);
                         entry.handle.stop.do_send(StopSession(EndReason::MemoryBudget));
@@ -202,42 +204,42 @@ impl SessionDirectory {
         }
     }
 
-    fn evict_oldest_ended(&mut self) {
+    fn purge_oldest_ended(&mut self) {
         let oldest = self
             .sessions
             .iter()
-            .filter(|(_, entry)| entry.is_evictable())
-            .map(|(&session, entry)| (entry.ended, entry.opening, session))
+            .filter(|(_, entry)| entry.is_purgeable())
+            .map(|(&session, entry)| (entry.ended, entry.open_order, session))
             .min();
         if let Some((.., session)) = oldest {
-            self.remove(session, SessionRemoved::Purged);
+            self.remove(session, RemovalReason::Purged);
         }
     }
 
-    fn remove(&mut self, session: SessionId, cause: SessionRemoved) {
-        if self.forget(session) {
+    fn remove(&mut self, session: SessionId, cause: RemovalReason) {
+        if self.remove_entry(session) {
             self.environment.recorder.record(Event::SessionRemoved { session, cause });
         }
     }
 
     /// Has others reach a session, or not, as it stands in the books.
     fn update_index(&self, session: SessionId) {
-        let can_be_reached = |entry: &&Entry| !entry.is_deleted && entry.parking.is_none();
-        let entry = self.sessions.get(&session).filter(can_be_reached);
+        let is_reachable = |entry: &&Entry| !entry.is_deleted && entry.eviction_waiters.is_none();
+        let entry = self.sessions.get(&session).filter(is_reachable);
         self.index.set(session, entry.map(|entry| Arc::clone(&entry.handle)));
     }
 
     /// Drops our handle; the actor stops when its last handle is gone.
-    fn forget(&mut self, session: SessionId) -> bool {
+    fn remove_entry(&mut self, session: SessionId) -> bool {
         let Some(entry) = self.sessions.remove(&session) else { return false };
         self.index.set(session, None);
-        entry.handle.forget_residuals.do_send(ForgetResiduals(session));
+        entry.handle.clear_residuals.do_send(ClearResiduals(session));
         self.memory_bytes -= entry.memory_bytes;
         self.running -= usize::from(entry.ended.is_none());
         true
     }
 
-    fn account(&mut self, session: SessionId, memory_bytes: u64) -> Option<&mut Entry> {
+    fn set_memory_bytes(&mut self, session: SessionId, memory_bytes: u64) -> Option<&mut Entry> {
         let entry = self.sessions.get_mut(&session)?;
         self.memory_bytes = self.memory_bytes - entry.memory_bytes + memory_bytes;
         entry.memory_bytes = memory_bytes;
@@ -246,9 +248,9 @@ impl SessionDirectory {
 
     fn sweep(&mut self, ctx: &mut Context<Self>) {
         let now = self.environment.clock.now();
-        self.forget_expired_parked(now);
+        self.remove_expired_evicted(now);
         let is_stale = |entry: &Entry| {
-            entry.is_evictable()
+            entry.is_purgeable()
                 && entry.ended.is_some_and(|ended| now.since(ended) >= self.retention)
         };
         let stale: Vec<SessionId> = self
@@ -258,7 +260,7 @@ impl SessionDirectory {
             .map(|(&session, _)| session)
             .collect();
         for session in stale {
-            self.remove(session, SessionRemoved::Expired);
+            self.remove(session, RemovalReason::Expired);
         }
         run_later(ctx, &self.environment.clock, SWEEP_INTERVAL, Self::sweep);
     }
@@ -275,14 +277,14 @@ impl Actor for SessionDirectory {
 impl Handler<FindSession> for SessionDirectory {
     type Result = MessageResult<FindSession>;
 
-    fn handle(&mut self, find: FindSession, ctx: &mut Self::Context) -> Self::Result {
-        let entry = self.sessions.get_mut(&find.0).filter(|entry| !entry.is_deleted);
+    fn handle(&mut self, message: FindSession, ctx: &mut Self::Context) -> Self::Result {
+        let entry = self.sessions.get_mut(&message.0).filter(|entry| !entry.is_deleted);
         MessageResult(match entry {
-            Some(Entry { parking: Some(travellers), .. }) => {
-                Found::OnItsWay { arrival: travellers.join(), duty: None }
+            Some(Entry { eviction_waiters: Some(waiters), .. }) => {
+                SessionLookup::InTransit { done: waiters.add(), claim: None }
             }
-            Some(entry) => Found::Here(Arc::clone(&entry.handle)),
-            None => self.find_parked(find.0, ctx),
+            Some(entry) => SessionLookup::Local(Arc::clone(&entry.handle)),
+            None => self.find_evicted(message.0, ctx),
         })
     }
 }
@@ -293,60 +295,60 @@ impl Handler<ListSessions> for SessionDirectory {
     fn handle(&mut self, _: ListSessions, _: &mut Self::Context) -> Self::Result {
         let mut entries: Vec<&Entry> =
             self.sessions.values().filter(|entry| !entry.is_deleted).collect();
-        entries.sort_by_key(|entry| entry.opening);
+        entries.sort_by_key(|entry| entry.open_order);
         let handles = entries.into_iter().map(|entry| Arc::clone(&entry.handle)).collect();
-        MessageResult((handles, self.parked_statuses()))
+        MessageResult((handles, self.evicted_statuses()))
     }
 }
 
 impl Handler<DeleteSession> for SessionDirectory {
     type Result = MessageResult<DeleteSession>;
 
-    fn handle(&mut self, delete: DeleteSession, _: &mut Self::Context) -> Self::Result {
-        let session = delete.0;
+    fn handle(&mut self, message: DeleteSession, _: &mut Self::Context) -> Self::Result {
+        let session = message.0;
         let Some(entry) = self.sessions.get_mut(&session).filter(|entry| !entry.is_deleted) else {
-            return MessageResult(self.delete_parked(session));
+            return MessageResult(self.delete_evicted(session));
         };
-        if let Some(travellers) = &mut entry.parking {
-            return MessageResult(Deletion::OnItsWay(travellers.join()));
+        if let Some(waiters) = &mut entry.eviction_waiters {
+            return MessageResult(DeleteOutcome::InTransit(waiters.add()));
         }
         entry.is_deleted = true;
         entry.handle.stop.do_send(StopSession(EndReason::Deleted));
-        let cause = SessionRemoved::Deleted;
+        let cause = RemovalReason::Deleted;
         self.environment.recorder.record(Event::SessionRemoved { session, cause });
         self.update_index(session);
-        self.forget_if_deleted(session);
-        MessageResult(Deletion::Done)
+        self.remove_if_deleted(session);
+        MessageResult(DeleteOutcome::Deleted)
     }
 }
 
 impl SessionDirectory {
     /// A deleted session leaves the books when nothing of it is out any more.
-    fn forget_if_deleted(&mut self, session: SessionId) {
+    fn remove_if_deleted(&mut self, session: SessionId) {
         let is_gone = |entry: &Entry| entry.is_deleted && entry.is_released;
         if self.sessions.get(&session).is_some_and(is_gone) {
-            self.forget(session);
+            self.remove_entry(session);
         }
     }
 }
 
-impl Handler<SessionGrew> for SessionDirectory {
+impl Handler<SessionMemoryChanged> for SessionDirectory {
     type Result = ();
 
-    fn handle(&mut self, grew: SessionGrew, _: &mut Self::Context) {
-        let SessionGrew { session, memory_bytes } = grew;
+    fn handle(&mut self, message: SessionMemoryChanged, _: &mut Self::Context) {
+        let SessionMemoryChanged { session, memory_bytes } = message;
         let before = self.memory_bytes;
-        if let Some(entry) = self.account(session, memory_bytes) {
+        if let Some(entry) = self.set_memory_bytes(session, memory_bytes) {
             // What an ended session still reports is the return of what was out.
             entry.is_released |= entry.ended.is_some();
         }
         if self.memory_bytes > before {
-            self.waiting.retain(|&other| other != session);
-            self.waiting.push(session);
+            self.over_limit.retain(|&other| other != session);
+            self.over_limit.push(session);
         }
-        self.forget_if_deleted(session);
-        self.settle_growth();
-        self.settle_openings();
+        self.remove_if_deleted(session);
+        self.enforce_memory_limit();
+        self.admit_queued();
     }
 }
 
@@ -354,33 +356,34 @@ impl Handler<SessionEnded> for SessionDirectory {
     type Result = ();
 
     fn handle(&mut self, ended: SessionEnded, _: &mut Self::Context) {
-        let SessionEnded { session, memory_bytes, is_released, parked, has_moved } = ended;
+        let SessionEnded { session, memory_bytes, is_released, evicted, has_moved } = ended;
         let now = self.environment.clock.now();
-        if let Some(entry) = self.account(session, memory_bytes)
+        if let Some(entry) = self.set_memory_bytes(session, memory_bytes)
             && entry.ended.is_none()
         {
             entry.ended = Some(now);
             entry.is_released = is_released;
             self.running -= 1;
         }
-        match parked {
-            Some(parked) => self.note_parked(session, *parked),
-            None if has_moved => self.note_moved(session),
-            None => self.note_not_parked(session),
+        match evicted {
+            Some(evicted) => self.on_evicted(session, *evicted),
+            None if has_moved => self.on_moved(session),
+            None => self.on_eviction_aborted(session),
         }
-        self.forget_if_deleted(session);
-        self.settle_growth();
-        self.settle_openings();
-        self.let_go_if_drained();
+        self.remove_if_deleted(session);
+        self.enforce_memory_limit();
+        self.admit_queued();
+        self.release_if_drained();
     }
 }
 
 impl SessionDirectory {
     /// Who listens still may take his time: others need not wait for that.
-    fn let_go_if_drained(&self) {
-        if let Some(store) = self.let_go.as_ref().filter(|_| self.is_draining && self.running == 0)
+    fn release_if_drained(&self) {
+        if let Some(store) =
+            self.release_all.as_ref().filter(|_| self.is_draining && self.running == 0)
         {
-            store.do_send(LetGo);
+            store.do_send(ReleaseAll);
         }
     }
 }
@@ -397,26 +400,26 @@ impl Handler<GetNodeStatus> for SessionDirectory {
             max_running_sessions: self.capacity.max_running_sessions,
             ended_sessions: self.sessions.len() - self.running,
             idle_sessions: self.load().idle_sessions,
-            evicted_sessions: self.parked.len(),
+            evicted_sessions: self.evicted.len(),
             memory_usage_mb: self.memory_bytes as f64 / 1e6,
             memory_limit_mb: self.capacity.max_memory_bytes as f64 / 1e6,
-            opened_sessions_total: self.openings,
-            rejected_sessions_total: self.refusals,
+            opened_sessions_total: self.opened_total,
+            rejected_sessions_total: self.rejected_total,
             store: None,
             totals: None,
         })
     }
 }
 
-impl Handler<GetRoom> for SessionDirectory {
-    type Result = MessageResult<GetRoom>;
+impl Handler<GetCapacity> for SessionDirectory {
+    type Result = MessageResult<GetCapacity>;
 
-    fn handle(&mut self, _: GetRoom, _: &mut Self::Context) -> Self::Result {
-        let Load { idle_sessions, leaving_sessions, .. } = self.load();
-        let staying = self.running.saturating_sub(idle_sessions + leaving_sessions);
-        MessageResult(Room {
-            sessions: self.capacity.max_running_sessions.saturating_sub(staying) as u64,
-            bytes: self.capacity.max_memory_bytes.saturating_sub(self.lasting_bytes()),
+    fn handle(&mut self, _: GetCapacity, _: &mut Self::Context) -> Self::Result {
+        let Load { idle_sessions, evicting_sessions, .. } = self.load();
+        let active = self.running.saturating_sub(idle_sessions + evicting_sessions);
+        MessageResult(FreeCapacity {
+            sessions: self.capacity.max_running_sessions.saturating_sub(active) as u64,
+            bytes: self.capacity.max_memory_bytes.saturating_sub(self.unreclaimable_bytes()),
         })
     }
 }
@@ -426,17 +429,17 @@ impl Handler<Drain> for SessionDirectory {
 
     fn handle(&mut self, _: Drain, _: &mut Self::Context) -> Self::Result {
         self.is_draining = true;
-        self.settle_openings();
+        self.admit_queued();
         self.environment.recorder.record(Event::DrainStarted { sessions: self.running });
         let stops: Vec<_> = self
             .sessions
             .values()
             .map(|entry| entry.handle.stop.send(StopSession(EndReason::Draining)))
             .collect();
-        let limit = self.environment.clock.sleep(self.drain_timeout);
+        let timeout = self.environment.clock.sleep(self.drain_timeout);
         Box::pin(async move {
             // Whoever has not taken its end frame by the limit is cut off with the process.
-            futures_util::future::select(Box::pin(join_all(stops)), Box::pin(limit)).await;
+            futures_util::future::select(Box::pin(join_all(stops)), Box::pin(timeout)).await;
         })
     }
 }

@@ -14,39 +14,40 @@ use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecip
 
 use crate::ids::{PublicKey, SessionId};
 use crate::node::messages::{
-    AskRoster, CloseStore, LetGo, ListKept, ListOrphans, RefreshPeers, Release, RevokeLease,
-    SessionReplaced, SettleStore, TakeUp,
+    AcquireSession, CloseStore, FlushStore, ListOrphans, ListStored, RefreshPeers, ReleaseAll,
+    ReleaseSession, RevokeLease, SessionTakenOver, SyncRoster,
 };
-use crate::policy::durability::{self, AtWork, Durability};
-use crate::policy::ownership::Tenure;
+use crate::policy::durability::{self, Durability, StoreActivity};
+use crate::policy::ownership::LeaseState;
 use crate::policy::roster::Roster;
-use crate::protocol::record::{UpdateRecord, closing_to_bytes, with_cursors};
+use crate::protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
-use crate::runtime::mistake::Mistake;
 use crate::runtime::moment::Moment;
+use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{
-    Contact, NodeAddress, Peer, Renewal, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
+    AcquireOutcome, Contact, LeaseRenewal, NodeAddress, Peer, Storage, StorageError, StorageWrite,
+    WriteFailures,
 };
-use crate::session::messages::{ForgetKept, Keep, KeepDone, Kept};
+use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite};
 use crate::session::timer::run_later;
 
 /// More than can have anything on its way.
-const FORGOTTEN_MAX: usize = 1_000;
+const MAX_TOMBSTONES: usize = 1_000;
 /// More than a swarm has nodes.
-const REVOKED_MAX: usize = 1_000;
+const MAX_REVOKED: usize = 1_000;
 
 /// How the keeping goes, and who shares the storage. Written by the store, read by anyone.
 #[derive(Debug, Default)]
 pub struct StoreHealth {
     is_failing: AtomicBool,
-    swarm: Mutex<Option<Swarm>>,
+    membership: Mutex<Option<Membership>>,
 }
 
 /// The nodes that share a storage, as this one has seen them last.
 #[derive(Debug, Clone)]
-pub struct Swarm {
-    pub tenure: Tenure,
+pub struct Membership {
+    pub lease_state: LeaseState,
     /// This node.
     pub own: Peer,
     pub others: Vec<Peer>,
@@ -58,27 +59,27 @@ impl StoreHealth {
     }
 
     /// None where this node alone writes to its storage.
-    pub fn swarm(&self) -> Option<Swarm> {
+    pub fn membership(&self) -> Option<Membership> {
         self.lock().clone()
     }
 
     /// Where clients reach this node.
     pub fn own_address(&self) -> Option<NodeAddress> {
-        self.lock().as_ref().map(|swarm| swarm.own.address)
+        self.lock().as_ref().map(|membership| membership.own.address)
     }
 
-    /// The other node that `is_meant` picks, if it has a lease and links. O(nodes).
-    pub fn find_peer(&self, is_meant: impl Fn(&Peer) -> bool) -> Option<Contact> {
-        self.lock().as_ref()?.others.iter().find(|peer| is_meant(peer))?.contact()
+    /// The other node that `predicate` picks, if it has a lease and links. O(nodes).
+    pub fn find_peer(&self, predicate: impl Fn(&Peer) -> bool) -> Option<Contact> {
+        self.lock().as_ref()?.others.iter().find(|peer| predicate(peer))?.contact()
     }
 
-    /// For how long others may have gone on with this node's sessions, by its own clock; see [`Tenure`].
+    /// For how long others may have gone on with this node's sessions, by its own clock; see [`LeaseState`].
     pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
-        self.lock().as_ref()?.tenure.outdated_for(now)
+        self.lock().as_ref()?.lease_state.stale_for(now)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Swarm>> {
-        self.swarm.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Option<Membership>> {
+        self.membership.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -88,33 +89,33 @@ pub struct SessionStore {
     durability: Durability,
     environment: Environment,
     /// Hears of sessions that others have taken up while nothing of them was here.
-    replaced: Recipient<SessionReplaced>,
+    taken_over: Recipient<SessionTakenOver>,
     health: Arc<StoreHealth>,
     /// Where others share the storage.
-    tenure: Option<Tenure>,
+    lease_state: Option<LeaseState>,
     /// When the last try to renew the lease began; if it failed, when it ended.
-    renewal_tried: Moment,
+    last_renewal_attempt: Moment,
     /// Nodes whose leases this one has ended lately. One that has a lease again lives behind a port that refuses.
     revoked: VecDeque<PublicKey>,
     /// What the storage has of the sessions is to be looked at before anything is called kept again.
-    is_review_due: bool,
+    is_verify_due: bool,
     /// Sessions that were here when the lease ran out: nothing of them is called kept while this node has to be silent.
-    doubtful: BTreeSet<SessionId>,
-    is_silence_watched: bool,
+    in_doubt: BTreeSet<SessionId>,
+    is_quarantine_timer_set: bool,
     /// Read by sessions, which promise nothing while the storage does not answer.
-    at_work: AtWork,
+    store_activity: StoreActivity,
     is_closed: bool,
     pending: Vec<StorageWrite>,
     /// The last of what each session has pending.
-    waiting: BTreeMap<SessionId, (u64, Recipient<KeepDone>)>,
+    pending_acks: BTreeMap<SessionId, (u64, Recipient<PersistDone>)>,
     /// How to reach those that were given to the storage, and their last ticket.
-    owned: BTreeMap<SessionId, (u64, WeakRecipient<KeepDone>)>,
+    owned: BTreeMap<SessionId, (u64, WeakRecipient<PersistDone>)>,
     /// Sessions of which something could not be kept: updates alone would leave a gap.
-    broken: BTreeMap<SessionId, StorageFault>,
+    failed: BTreeMap<SessionId, StorageError>,
     /// The latest that were forgotten: what is still on its way of them is not to be kept.
-    forgotten: VecDeque<SessionId>,
+    deleted: VecDeque<SessionId>,
     /// The latest sessions that others have taken up. What these have sent before they heard of it is not written.
-    given_up: VecDeque<SessionId>,
+    fenced: VecDeque<SessionId>,
     is_commit_due: bool,
     /// What could not be written is tried again later. New writes do not wait for that.
     is_retry_due: bool,
@@ -130,37 +131,37 @@ impl SessionStore {
         storage: Box<dyn Storage>,
         durability: Durability,
         environment: Environment,
-        replaced: Recipient<SessionReplaced>,
-        at_work: AtWork,
+        taken_over: Recipient<SessionTakenOver>,
+        store_activity: StoreActivity,
     ) -> (Self, Arc<StoreHealth>) {
         let health = Arc::<StoreHealth>::default();
         let store = Self {
             storage,
             durability,
             environment,
-            replaced,
+            taken_over,
             health: Arc::clone(&health),
-            tenure: None,
-            renewal_tried: Moment::default(),
+            lease_state: None,
+            last_renewal_attempt: Moment::default(),
             revoked: VecDeque::new(),
-            is_review_due: false,
-            doubtful: BTreeSet::new(),
-            is_silence_watched: false,
-            at_work,
+            is_verify_due: false,
+            in_doubt: BTreeSet::new(),
+            is_quarantine_timer_set: false,
+            store_activity,
             is_closed: false,
             pending: Vec::new(),
-            waiting: BTreeMap::new(),
+            pending_acks: BTreeMap::new(),
             owned: BTreeMap::new(),
-            broken: BTreeMap::new(),
-            forgotten: VecDeque::new(),
-            given_up: VecDeque::new(),
+            failed: BTreeMap::new(),
+            deleted: VecDeque::new(),
+            fenced: VecDeque::new(),
             is_commit_due: false,
             is_retry_due: false,
         };
         (store, health)
     }
 
-    /// By the node's own clock, as [`Tenure`] counts.
+    /// By the node's own clock, as [`LeaseState`] counts.
     fn now(&self) -> Duration {
         self.environment.clock.now().since(Moment::default())
     }
@@ -173,120 +174,123 @@ impl SessionStore {
         }
     }
 
-    fn commit_after(&mut self, pause: Duration, ctx: &mut Context<Self>) {
+    fn commit_after(&mut self, delay: Duration, ctx: &mut Context<Self>) {
         if std::mem::replace(&mut self.is_commit_due, true) {
             return;
         }
-        match pause {
+        match delay {
             Duration::ZERO => ctx.notify(Commit),
-            pause => {
-                run_later(ctx, &self.environment.clock, pause, |_, ctx| ctx.notify(Commit));
+            delay => {
+                run_later(ctx, &self.environment.clock, delay, |_, ctx| ctx.notify(Commit));
             }
         }
     }
 
     /// Writes what is pending and answers who waits. Tells what could not be kept or forgotten.
-    fn commit(&mut self, ctx: &mut Context<Self>) -> Unkept {
+    fn commit(&mut self, ctx: &mut Context<Self>) -> WriteFailures {
         self.is_commit_due = false;
-        let silence = self.silence_left();
-        let doubted = match silence.is_zero() {
-            true => std::mem::take(&mut self.doubtful),
+        let quarantine = self.quarantine_remaining();
+        let was_in_doubt = match quarantine.is_zero() {
+            true => std::mem::take(&mut self.in_doubt),
             false => BTreeSet::new(),
         };
         // What others have made of these meanwhile shows by now.
-        self.is_review_due |= !doubted.is_empty();
-        if !silence.is_zero() && !std::mem::replace(&mut self.is_silence_watched, true) {
-            run_later(ctx, &self.environment.clock, silence, |store, ctx| {
-                store.is_silence_watched = false;
+        self.is_verify_due |= !was_in_doubt.is_empty();
+        if !quarantine.is_zero() && !std::mem::replace(&mut self.is_quarantine_timer_set, true) {
+            run_later(ctx, &self.environment.clock, quarantine, |store, ctx| {
+                store.is_quarantine_timer_set = false;
                 store.commit(ctx);
             });
         }
-        if self.is_review_due
-            && let Err(fault) = self.review()
+        if self.is_verify_due
+            && let Err(error) = self.verify_owned()
         {
             // Or it does not, and who waits cannot be told that a change is kept.
-            let doubted = doubted.into_iter().filter(|it| self.waiting.contains_key(it));
-            self.broken.extend(doubted.map(|session| (session, fault.clone())));
+            let was_in_doubt =
+                was_in_doubt.into_iter().filter(|it| self.pending_acks.contains_key(it));
+            self.failed.extend(was_in_doubt.map(|session| (session, error.clone())));
         }
         let is_update = |write: &StorageWrite| matches!(write, StorageWrite::Updates { .. });
         let writes = std::mem::take(&mut self.pending).into_iter();
-        let (later, mut writes): (Vec<_>, Vec<_>) =
-            writes.partition(|write| is_update(write) && self.doubtful.contains(&write.session()));
-        self.pending = later;
-        writes.retain(|write| !(is_update(write) && self.broken.contains_key(&write.session())));
-        let unkept = self.write(writes);
+        let (deferred, mut writes): (Vec<_>, Vec<_>) =
+            writes.partition(|write| is_update(write) && self.in_doubt.contains(&write.session()));
+        self.pending = deferred;
+        writes.retain(|write| !(is_update(write) && self.failed.contains_key(&write.session())));
+        let errors = self.write(writes);
         // That somebody else has a session is beyond doubt.
-        let is_open = |session: &SessionId| {
-            self.doubtful.contains(session)
-                && self.broken.get(session) != Some(&StorageFault::Replaced)
+        let is_unresolved = |session: &SessionId| {
+            self.in_doubt.contains(session)
+                && self.failed.get(session) != Some(&StorageError::Fenced)
         };
-        let (waiting, answered): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            std::mem::take(&mut self.waiting)
+        let (pending_acks, resolved): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            std::mem::take(&mut self.pending_acks)
                 .into_iter()
-                .partition(|(session, _)| is_open(session));
-        self.waiting = waiting;
-        let answers = answered.into_iter().map(|(session, (ticket, reply_to))| {
-            let kept = self.broken.get(&session).cloned().map_or(Ok(()), Err);
-            (reply_to, KeepDone { ticket, kept })
+                .partition(|(session, _)| is_unresolved(session));
+        self.pending_acks = pending_acks;
+        let acks = resolved.into_iter().map(|(session, (ticket, reply_to))| {
+            let result = self.failed.get(&session).cloned().map_or(Ok(()), Err);
+            (reply_to, PersistDone { ticket, result })
         });
-        let answers: Vec<_> = answers.collect();
-        self.give_up_replaced();
-        let is_failing = !self.broken.is_empty() || self.pending.iter().any(|it| !is_update(it));
+        let acks: Vec<_> = acks.collect();
+        self.fence_taken_over();
+        let is_failing = !self.failed.is_empty() || self.pending.iter().any(|it| !is_update(it));
         self.health.is_failing.store(is_failing, Ordering::Relaxed);
         // One for each session and commit. A session that is gone needs none.
-        let answer = move || answers.into_iter().for_each(|(to, answer)| to.do_send(answer));
-        match self.storage.answers_after() {
-            Duration::ZERO => answer(),
+        let send_acks = move || acks.into_iter().for_each(|(to, send_acks)| to.do_send(send_acks));
+        match self.storage.commit_latency() {
+            Duration::ZERO => send_acks(),
             after => {
-                run_later(ctx, &self.environment.clock, after, |_, _| answer());
+                run_later(ctx, &self.environment.clock, after, |_, _| send_acks());
             }
         }
-        unkept
+        errors
     }
 
     /// Writes nothing more of sessions that others have taken up. The storage would refuse it, and count as failing for
     /// good. Or it would add it to a later life, once the session is back here.
-    fn give_up_replaced(&mut self) {
-        let replaced = self.broken.extract_if(.., |_, fault| *fault == StorageFault::Replaced);
-        for (session, _) in replaced {
+    fn fence_taken_over(&mut self) {
+        let taken_over = self.failed.extract_if(.., |_, error| *error == StorageError::Fenced);
+        for (session, _) in taken_over {
             self.owned.remove(&session);
             self.pending.retain(|write| write.session() != session);
-            self.given_up.push_front(session);
+            self.fenced.push_front(session);
         }
-        self.given_up.truncate(FORGOTTEN_MAX);
+        self.fenced.truncate(MAX_TOMBSTONES);
     }
 
-    fn write(&mut self, writes: Vec<StorageWrite>) -> Unkept {
+    fn write(&mut self, writes: Vec<StorageWrite>) -> WriteFailures {
         if writes.is_empty() {
-            return Unkept::new();
+            return WriteFailures::new();
         }
-        self.at_work.begin(self.now());
-        let mut unkept = self.storage.commit(&writes).err().unwrap_or_default();
-        self.at_work.end();
-        unkept.retain(|_, fault| !self.overlooks(fault));
-        let unkept =
-            unkept.into_iter().map(|(session, fault)| (session, self.seen_from_here(fault)));
-        let unkept: Unkept = unkept.collect();
-        let mut broken = unkept.clone();
+        self.store_activity.begin(self.now());
+        let mut errors = self.storage.commit(&writes).err().unwrap_or_default();
+        self.store_activity.end();
+        errors.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
+        let errors =
+            errors.into_iter().map(|(session, error)| (session, self.classify_error(error)));
+        let errors: WriteFailures = errors.collect();
+        let mut failed = errors.clone();
         // A session that has ended must not come back because its store was down at the time.
         for write in writes {
-            let StorageWrite::Forget(session) = write else { continue };
-            match broken.remove(&session) {
+            let StorageWrite::Delete(session) = write else { continue };
+            match failed.remove(&session) {
                 None => {}
                 // It is not gone: another node has it.
-                Some(StorageFault::Replaced) => self.forgotten.retain(|it| *it != session),
+                Some(StorageError::Fenced) => self.deleted.retain(|it| *it != session),
                 Some(_) => self.pending.push(write),
             }
         }
-        self.broken.extend(broken);
-        unkept
+        self.failed.extend(failed);
+        errors
     }
 
     /// How long nothing may be called kept.
-    fn silence_left(&self) -> Duration {
-        match &self.tenure {
-            Some(tenure) if !self.environment.makes(Mistake::GoesOnWithoutLease) => {
-                tenure.silence_left(self.now())
+    fn quarantine_remaining(&self) -> Duration {
+        match &self.lease_state {
+            Some(lease_state)
+                if !self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease) =>
+            {
+                lease_state.quarantine_remaining(self.now())
             }
             _ => Duration::ZERO,
         }
@@ -297,61 +301,61 @@ impl SessionStore {
     ///
     /// # Errors
     /// The storage does not answer. It is asked again.
-    fn review(&mut self) -> Result<(), StorageFault> {
-        let found = self.storage.review();
-        let mut found = found.map_err(|fault| self.seen_from_here(fault))?;
-        self.is_review_due = false;
-        if self.doubtful.is_empty() {
-            self.tenure.iter_mut().for_each(Tenure::settle);
+    fn verify_owned(&mut self) -> Result<(), StorageError> {
+        let found = self.storage.verify_owned();
+        let mut found = found.map_err(|error| self.classify_error(error))?;
+        self.is_verify_due = false;
+        if self.in_doubt.is_empty() {
+            self.lease_state.iter_mut().for_each(LeaseState::confirm_ownership);
         }
-        found.retain(|_, fault| !self.overlooks(fault));
-        for (session, fault) in found {
-            if self.tell(session, &fault) {
-                self.broken.insert(session, fault);
+        found.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
+        for (session, error) in found {
+            if self.notify_session(session, &error) {
+                self.failed.insert(session, error);
             }
         }
         // It may have them again.
-        self.pending.extend(self.forgotten.iter().copied().map(StorageWrite::Forget));
+        self.pending.extend(self.deleted.iter().copied().map(StorageWrite::Delete));
         Ok(())
     }
 
     /// A fault as it is where others may go on with a session.
-    fn seen_from_here(&self, fault: StorageFault) -> StorageFault {
-        match fault {
-            StorageFault::Failed(why) if self.tenure.is_some_and(|it| it.has_others()) => {
-                StorageFault::CutOff(why)
+    fn classify_error(&self, error: StorageError) -> StorageError {
+        match error {
+            StorageError::Failed(reason) if self.lease_state.is_some_and(|it| it.has_peers()) => {
+                StorageError::Partitioned(reason)
             }
-            fault => fault,
+            error => error,
         }
     }
 
     /// Whether this is not noticed, by mistake.
-    fn overlooks(&self, fault: &StorageFault) -> bool {
+    fn is_ignored_by_seeded_bug(&self, error: &StorageError) -> bool {
         let environment = &self.environment;
-        match fault {
-            StorageFault::Replaced => environment.makes(Mistake::GoesOnWithoutLease),
-            StorageFault::Forgotten => {
-                environment.makes(Mistake::GoesOnWithoutLease)
-                    || environment.makes(Mistake::BelievesForgottenLog)
+        match error {
+            StorageError::Fenced => environment.has_seeded_bug(SeededBug::ContinuesWithoutLease),
+            StorageError::DataLost => {
+                environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
+                    || environment.has_seeded_bug(SeededBug::IgnoresStoreDataLoss)
             }
-            StorageFault::Failed(_) | StorageFault::CutOff(_) => false,
+            StorageError::Failed(_) | StorageError::Partitioned(_) => false,
         }
     }
 
     /// Tells a session what has become of it in the storage, if it is here. One that waits for an answer is told with
     /// that.
-    fn tell(&self, session: SessionId, fault: &StorageFault) -> bool {
-        if self.waiting.contains_key(&session) {
+    fn notify_session(&self, session: SessionId, error: &StorageError) -> bool {
+        if self.pending_acks.contains_key(&session) {
             return true;
         }
         let owner = self.owned.get(&session);
         match owner.and_then(|(ticket, owner)| Some((*ticket, owner.upgrade()?))) {
             Some((ticket, owner)) => {
-                owner.do_send(KeepDone { ticket, kept: Err(fault.clone()) });
+                owner.do_send(PersistDone { ticket, result: Err(error.clone()) });
                 true
             }
-            None if *fault == StorageFault::Replaced => {
-                self.replaced.do_send(SessionReplaced(session));
+            None if *error == StorageError::Fenced => {
+                self.taken_over.do_send(SessionTakenOver(session));
                 false
             }
             None => false,
@@ -359,10 +363,10 @@ impl SessionStore {
     }
 
     /// Renews the lease, again and again.
-    fn keep_lease(&mut self, ctx: &mut Context<Self>) {
+    fn run_lease_renewal(&mut self, ctx: &mut Context<Self>) {
         let Some(lease) = self.storage.lease().filter(|_| !self.is_closed) else { return };
         self.renew_lease(lease, ctx);
-        run_later(ctx, &self.environment.clock, lease / 3, Self::keep_lease);
+        run_later(ctx, &self.environment.clock, lease / 3, Self::run_lease_renewal);
     }
 
     fn renew_lease(&mut self, lease: Duration, ctx: &mut Context<Self>) {
@@ -371,40 +375,40 @@ impl SessionStore {
             return;
         }
         let sent = self.now();
-        self.at_work.begin(sent);
+        self.store_activity.begin(sent);
         let renewal = self.storage.renew_lease();
-        self.at_work.end();
-        self.renewal_tried =
+        self.store_activity.end();
+        self.last_renewal_attempt =
             Moment::default().after(if renewal.is_ok() { sent } else { self.now() });
-        if let Ok(Renewal { own, others, is_anew }) = renewal {
-            let has_others = !others.is_empty();
-            let begun = || Tenure::begin(lease, sent, has_others);
-            let mut tenure = self.tenure.unwrap_or_else(begun);
-            self.is_review_due |= tenure.renew(sent, is_anew, has_others);
-            self.tenure = Some(tenure);
-            if self.is_review_due && !self.silence_left().is_zero() {
-                self.doubtful.extend(self.owned.keys());
+        if let Ok(LeaseRenewal { local, peers, store_was_reset: is_new }) = renewal {
+            let has_others = !peers.is_empty();
+            let initial = || LeaseState::new(lease, sent, has_others);
+            let mut lease_state = self.lease_state.unwrap_or_else(initial);
+            self.is_verify_due |= lease_state.renew(sent, is_new, has_others);
+            self.lease_state = Some(lease_state);
+            if self.is_verify_due && !self.quarantine_remaining().is_zero() {
+                self.in_doubt.extend(self.owned.keys());
             }
-            self.take_in(Swarm { tenure, own, others });
-            let missed = self.broken.iter().filter(|(_, fault)| fault.is_cut_off());
-            let missed: Vec<SessionId> = missed.map(|(session, _)| *session).collect();
-            for session in missed {
-                self.tell(session, &StorageFault::Forgotten);
+            self.update_membership(Membership { lease_state, own: local, others: peers });
+            let disconnected = self.failed.iter().filter(|(_, error)| error.is_partitioned());
+            let disconnected: Vec<SessionId> = disconnected.map(|(session, _)| *session).collect();
+            for session in disconnected {
+                self.notify_session(session, &StorageError::DataLost);
             }
-            if self.is_review_due {
+            if self.is_verify_due {
                 self.commit(ctx);
             }
         }
     }
 
-    fn take_in(&mut self, swarm: Swarm) {
-        let others = swarm.others.clone();
-        let before = self.health.lock().replace(swarm);
-        let before = before.map_or(vec![], |swarm| swarm.others);
+    fn update_membership(&mut self, membership: Membership) {
+        let others = membership.others.clone();
+        let previous = self.health.lock().replace(membership);
+        let previous = previous.map_or(vec![], |membership| membership.others);
         let is_new =
             |peer: &Peer, among: &[Peer]| among.iter().all(|it| it.address != peer.address);
-        let found = others.iter().filter(|peer| is_new(peer, &before));
-        let lost = before.iter().filter(|peer| is_new(peer, &others));
+        let found = others.iter().filter(|peer| is_new(peer, &previous));
+        let lost = previous.iter().filter(|peer| is_new(peer, &others));
         let found = found.map(|peer| Event::PeerFound { peer: peer.address.socket });
         let lost = lost.map(|peer| Event::PeerLost { peer: peer.address.socket });
         found.chain(lost).for_each(|event| self.environment.recorder.record(event));
@@ -415,36 +419,38 @@ impl Actor for SessionStore {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.keep_lease(ctx);
+        self.run_lease_renewal(ctx);
     }
 }
 
-impl Handler<Keep> for SessionStore {
+impl Handler<Persist> for SessionStore {
     type Result = ();
 
-    fn handle(&mut self, keep: Keep, ctx: &mut Self::Context) {
-        let Keep { session, what, ticket, reply_to } = keep;
-        let write = match what {
-            _ if self.forgotten.contains(&session) => {
-                return reply_to.do_send(KeepDone { ticket, kept: Ok(()) });
+    fn handle(&mut self, message: Persist, ctx: &mut Self::Context) {
+        let Persist { session, record: payload, ticket, reply_to } = message;
+        let write = match payload {
+            _ if self.deleted.contains(&session) => {
+                return reply_to.do_send(PersistDone { ticket, result: Ok(()) });
             }
-            _ if self.given_up.contains(&session) => {
-                return reply_to.do_send(KeepDone { ticket, kept: Err(StorageFault::Replaced) });
+            _ if self.fenced.contains(&session) => {
+                return reply_to.do_send(PersistDone { ticket, result: Err(StorageError::Fenced) });
             }
-            Kept::Session(record) => {
-                self.broken.remove(&session);
-                let life = durability::life_of(record.checkpoint.version.0);
-                StorageWrite::Session { session, life, record: record.to_bytes() }
+            StoreWrite::Checkpoint(record) => {
+                self.failed.remove(&session);
+                let epoch = durability::epoch_of(record.checkpoint.version.0);
+                StorageWrite::Checkpoint { session, epoch, record: record.to_bytes() }
             }
-            Kept::Updates(..) | Kept::Closing(_) if self.broken.contains_key(&session) => {
-                let fault = self.broken[&session].clone();
-                return reply_to.do_send(KeepDone { ticket, kept: Err(fault) });
+            StoreWrite::Updates(..) | StoreWrite::Close(_)
+                if self.failed.contains_key(&session) =>
+            {
+                let error = self.failed[&session].clone();
+                return reply_to.do_send(PersistDone { ticket, result: Err(error) });
             }
-            Kept::Closing(last) => {
-                let record = closing_to_bytes(session, last);
+            StoreWrite::Close(last) => {
+                let record = close_marker_to_bytes(session, last);
                 StorageWrite::Updates { session, number: u64::MAX, record }
             }
-            Kept::Updates(updates, cursors) => {
+            StoreWrite::Updates(updates, cursors) => {
                 let record = UpdateRecord::to_bytes(session, &updates);
                 let record =
                     if cursors.is_empty() { record } else { with_cursors(&record, &cursors) };
@@ -454,20 +460,20 @@ impl Handler<Keep> for SessionStore {
         };
         self.pending.push(write);
         self.owned.insert(session, (ticket, reply_to.downgrade()));
-        self.waiting.insert(session, (ticket, reply_to));
+        self.pending_acks.insert(session, (ticket, reply_to));
         self.commit_soon(ctx);
     }
 }
 
-impl Handler<ForgetKept> for SessionStore {
+impl Handler<DeleteStored> for SessionStore {
     type Result = ();
 
-    fn handle(&mut self, forget: ForgetKept, ctx: &mut Self::Context) {
-        self.broken.remove(&forget.0);
-        self.owned.remove(&forget.0);
-        self.forgotten.push_front(forget.0);
-        self.forgotten.truncate(FORGOTTEN_MAX);
-        self.pending.push(StorageWrite::Forget(forget.0));
+    fn handle(&mut self, message: DeleteStored, ctx: &mut Self::Context) {
+        self.failed.remove(&message.0);
+        self.owned.remove(&message.0);
+        self.deleted.push_front(message.0);
+        self.deleted.truncate(MAX_TOMBSTONES);
+        self.pending.push(StorageWrite::Delete(message.0));
         self.commit_soon(ctx);
     }
 }
@@ -478,7 +484,7 @@ impl Handler<Commit> for SessionStore {
     fn handle(&mut self, _: Commit, ctx: &mut Self::Context) {
         self.commit(ctx);
         if !self.pending.is_empty() && !std::mem::replace(&mut self.is_retry_due, true) {
-            run_later(ctx, &self.environment.clock, durability::retry_after(1), |store, ctx| {
+            run_later(ctx, &self.environment.clock, durability::retry_backoff(1), |store, ctx| {
                 store.is_retry_due = false;
                 ctx.notify(Commit);
             });
@@ -486,18 +492,18 @@ impl Handler<Commit> for SessionStore {
     }
 }
 
-impl Handler<SettleStore> for SessionStore {
-    type Result = Result<(), StorageFault>;
+impl Handler<FlushStore> for SessionStore {
+    type Result = Result<(), StorageError>;
 
-    fn handle(&mut self, settle: SettleStore, ctx: &mut Self::Context) -> Self::Result {
-        self.commit(ctx).remove(&settle.0).map_or(Ok(()), Err)
+    fn handle(&mut self, message: FlushStore, ctx: &mut Self::Context) -> Self::Result {
+        self.commit(ctx).remove(&message.0).map_or(Ok(()), Err)
     }
 }
 
-impl Handler<LetGo> for SessionStore {
+impl Handler<ReleaseAll> for SessionStore {
     type Result = ();
 
-    fn handle(&mut self, _: LetGo, ctx: &mut Self::Context) {
+    fn handle(&mut self, _: ReleaseAll, ctx: &mut Self::Context) {
         if self.storage.lease().is_some() {
             self.commit(ctx);
             self.is_closed = true;
@@ -513,15 +519,17 @@ impl Handler<CloseStore> for SessionStore {
         self.commit(ctx);
         self.is_closed = true;
         self.storage.close();
-        self.broken.len() + self.pending.len()
+        self.failed.len() + self.pending.len()
     }
 }
 
 impl Handler<RefreshPeers> for SessionStore {
     type Result = ();
 
-    fn handle(&mut self, refresh: RefreshPeers, ctx: &mut Self::Context) {
-        if let Some(lease) = self.storage.lease().filter(|_| self.renewal_tried <= refresh.since) {
+    fn handle(&mut self, message: RefreshPeers, ctx: &mut Self::Context) {
+        if let Some(lease) =
+            self.storage.lease().filter(|_| self.last_renewal_attempt <= message.since)
+        {
             self.renew_lease(lease, ctx);
         }
     }
@@ -537,97 +545,103 @@ impl Handler<RevokeLease> for SessionStore {
     ) {
         if !self.revoked.contains(&key) {
             self.revoked.push_front(key);
-            self.revoked.truncate(REVOKED_MAX);
+            self.revoked.truncate(MAX_REVOKED);
             // Where that fails, the lease runs out by itself.
             let _ = self.storage.revoke_lease(address.socket, key);
         }
     }
 }
 
-impl Handler<AskRoster> for SessionStore {
-    type Result = Result<Roster, StorageFault>;
+impl Handler<SyncRoster> for SessionStore {
+    type Result = Result<Roster, StorageError>;
 
-    fn handle(&mut self, ask: AskRoster, _: &mut Self::Context) -> Self::Result {
-        self.at_work.begin(self.now());
-        let roster = self.storage.roster(&ask.tenant, ask.change);
-        self.at_work.end();
+    fn handle(&mut self, message: SyncRoster, _: &mut Self::Context) -> Self::Result {
+        self.store_activity.begin(self.now());
+        let roster = self.storage.roster(&message.tenant, message.change);
+        self.store_activity.end();
         roster
     }
 }
 
-impl Handler<ListKept> for SessionStore {
-    type Result = Result<Vec<SessionId>, StorageFault>;
+impl Handler<ListStored> for SessionStore {
+    type Result = Result<Vec<SessionId>, StorageError>;
 
-    fn handle(&mut self, _: ListKept, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, _: ListStored, _: &mut Self::Context) -> Self::Result {
         self.storage.sessions()
     }
 }
 
 impl Handler<ListOrphans> for SessionStore {
-    type Result = Result<Vec<SessionId>, StorageFault>;
+    type Result = Result<Vec<SessionId>, StorageError>;
 
-    fn handle(&mut self, list: ListOrphans, ctx: &mut Self::Context) -> Self::Result {
-        match self.stands(Tenure::may_take_over, ctx) {
-            true => self.storage.orphans(list.0),
+    fn handle(&mut self, message: ListOrphans, ctx: &mut Self::Context) -> Self::Result {
+        match self.lease_permits(LeaseState::can_take_over, ctx) {
+            true => self.storage.orphans(message.0),
             false => Ok(vec![]),
         }
     }
 }
 
-impl Handler<Release> for SessionStore {
+impl Handler<ReleaseSession> for SessionStore {
     type Result = ();
 
-    fn handle(&mut self, release: Release, ctx: &mut Self::Context) {
-        self.end_life(release.0, ctx);
+    fn handle(&mut self, message: ReleaseSession, ctx: &mut Self::Context) {
+        self.end_epoch(message.0, ctx);
         // Where that fails, others take it up when this node is gone.
-        let _ = self.storage.release(release.0);
-        self.owned.remove(&release.0);
+        let _ = self.storage.release(message.0);
+        self.owned.remove(&message.0);
     }
 }
 
-impl Handler<TakeUp> for SessionStore {
-    type Result = Result<TakenUp, StorageFault>;
+impl Handler<AcquireSession> for SessionStore {
+    type Result = Result<AcquireOutcome, StorageError>;
 
-    fn handle(&mut self, take_up: TakeUp, ctx: &mut Self::Context) -> Self::Result {
-        if self.forgotten.contains(&take_up.0) {
-            return Ok(TakenUp::Missing);
+    fn handle(&mut self, message: AcquireSession, ctx: &mut Self::Context) -> Self::Result {
+        if self.deleted.contains(&message.0) {
+            return Ok(AcquireOutcome::Missing);
         }
-        self.end_life(take_up.0, ctx);
-        let taken_up = match self.storage.take_up(take_up.0, false)? {
-            TakenUp::NotYet if self.stands(Tenure::may_take_over, ctx) => {
-                self.storage.take_up(take_up.0, true)?
+        self.end_epoch(message.0, ctx);
+        let acquired = match self.storage.acquire(message.0, false)? {
+            AcquireOutcome::RetryLater if self.lease_permits(LeaseState::can_take_over, ctx) => {
+                self.storage.acquire(message.0, true)?
             }
-            TakenUp::Missing if !self.stands(Tenure::may_deny, ctx) => TakenUp::NotYet,
-            taken_up => taken_up,
+            AcquireOutcome::Missing if !self.lease_permits(LeaseState::can_report_missing, ctx) => {
+                AcquireOutcome::RetryLater
+            }
+            acquired => acquired,
         };
-        if matches!(taken_up, TakenUp::Kept(_)) {
-            self.given_up.retain(|session| *session != take_up.0);
+        if matches!(acquired, AcquireOutcome::Acquired(_)) {
+            self.fenced.retain(|session| *session != message.0);
         }
-        Ok(taken_up)
+        Ok(acquired)
     }
 }
 
 impl SessionStore {
     /// Writes what is left of a session that has ended here and is about to go on. What cannot be written now, while this
     /// node has to be silent, must not get into the next life. Its senders learn that their outcome is unknown.
-    fn end_life(&mut self, session: SessionId, ctx: &mut Context<Self>) {
-        if self.waiting.contains_key(&session) {
+    fn end_epoch(&mut self, session: SessionId, ctx: &mut Context<Self>) {
+        if self.pending_acks.contains_key(&session) {
             self.commit(ctx);
         }
-        if let Some((ticket, reply_to)) = self.waiting.remove(&session) {
+        if let Some((ticket, reply_to)) = self.pending_acks.remove(&session) {
             self.pending.retain(|write| write.session() != session);
-            reply_to.do_send(KeepDone { ticket, kept: Err(StorageFault::Replaced) });
+            reply_to.do_send(PersistDone { ticket, result: Err(StorageError::Fenced) });
         }
     }
 
     /// Whether this node may do something as far as its lease goes. It is renewed for that: the storage may have lost the
     /// leases of others a moment ago, and with them this one.
-    fn stands(&mut self, may: fn(&Tenure, Duration) -> bool, ctx: &mut Context<Self>) -> bool {
+    fn lease_permits(
+        &mut self,
+        check: fn(&LeaseState, Duration) -> bool,
+        ctx: &mut Context<Self>,
+    ) -> bool {
         let Some(lease) = self.storage.lease() else { return true };
-        if self.environment.makes(Mistake::TakesOverTheLiving) {
+        if self.environment.has_seeded_bug(SeededBug::TakesOverFromLiveOwner) {
             return true;
         }
         self.renew_lease(lease, ctx);
-        self.tenure.is_some_and(|tenure| may(&tenure, self.now()))
+        self.lease_state.is_some_and(|lease_state| check(&lease_state, self.now()))
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, Addr, AsyncContext, Context, Handler, Recipient};
-use weir_solver::advanced::{EngineName, SolverExt, Work};
+use weir_solver::advanced::{SolverExt, Strategy, Work};
 
 use crate::ids::{SessionId, WorkerId};
 use crate::node::messages::WorkerReady;
@@ -18,11 +18,11 @@ use crate::policy::scheduling::{Lane, QuantumBudget, QueueLength};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::stopwatch::Stopwatch;
-use crate::session::messages::{QuantumDone, RunQuantum, RunSetUp, SetUpDone};
-use crate::session::solve::{FinishedSetUp, Quantum, QuantumReport, Solve, WorkerFailure};
+use crate::session::messages::{QuantumDone, RunQuantum, RunSetup, SetupDone};
+use crate::session::solve::{FinishedSetup, Quantum, QuantumReport, Solve, WorkerFailure};
 
 /// After so many inline runs their sessions get a turn, which are on the same thread, to tell what came of them.
-const INLINE_RUNS_AT_ONCE: u64 = 4;
+const INLINE_RUNS_PER_YIELD: u64 = 4;
 
 /// The actor that computes.
 pub struct SolverWorker {
@@ -32,7 +32,7 @@ pub struct SolverWorker {
     queue_length: QueueLength,
     environment: Environment,
     /// Inline runs.
-    begun: u64,
+    inline_runs: u64,
     /// Waits to be told that it is ready for more; who runs what is brief has it in its mailbox.
     queue: Option<Recipient<WorkerReady>>,
     /// The queue drops its handle with the quantum that it sends. An actor without a handle anywhere
@@ -47,76 +47,76 @@ impl SolverWorker {
         environment: Environment,
         queue: Option<Recipient<WorkerReady>>,
     ) -> Self {
-        Self { worker, lane, queue_length, environment, begun: 0, queue, own_address: None }
+        Self { worker, lane, queue_length, environment, inline_runs: 0, queue, own_address: None }
     }
 
     fn report_ready(&self, ctx: &Context<Self>) {
         let Some(queue) = &self.queue else { return };
-        let (run, set_up) = (ctx.address().recipient(), ctx.address().recipient());
+        let (run, setup) = (ctx.address().recipient(), ctx.address().recipient());
         let (worker, lane) = (self.worker, self.lane);
-        queue.do_send(WorkerReady { worker, lane, run, set_up });
+        queue.do_send(WorkerReady { worker, lane, run, setup });
     }
 
-    fn deliver(&self, answer: FinishedQuantum, ctx: &Context<Self>) {
-        let FinishedQuantum { session, reply_to, returned } = answer;
+    fn deliver(&self, finished: FinishedQuantum, ctx: &Context<Self>) {
+        let FinishedQuantum { session, reply_to, result } = finished;
         let worker = self.worker;
-        self.environment.recorder.record(match &returned {
+        self.environment.recorder.record(match &result {
             Ok((solve, report)) => Event::QuantumDone {
                 session,
                 worker,
                 iteration: solve.solver().iteration(),
                 updates: report.reports.len() as u64,
-                took: report.took,
-                state: solve.reached(report),
+                elapsed: report.elapsed,
+                state: solve.last_state(report),
             },
             Err(WorkerFailure { message }) => {
                 Event::QuantumFailed { session, worker, message: message.clone() }
             }
         });
         // One reply per request. A session that is gone by now no longer wants it.
-        reply_to.do_send(QuantumDone { returned });
+        reply_to.do_send(QuantumDone { result });
         self.report_ready(ctx);
     }
 }
 
 impl SolverWorker {
-    fn deliver_set_up(
+    fn deliver_setup(
         &self,
         session: SessionId,
-        engine: EngineName,
-        reply_to: &Recipient<SetUpDone>,
-        finished: Option<FinishedSetUp>,
+        strategy: Strategy,
+        reply_to: &Recipient<SetupDone>,
+        finished: Option<FinishedSetup>,
         ctx: &Context<Self>,
     ) {
         let worker = self.worker;
         self.environment.recorder.record(match &finished {
-            Some(FinishedSetUp { made: Err(WorkerFailure { message }), .. }) => {
-                Event::SetupFailed { session, worker, engine, message: message.clone() }
+            Some(FinishedSetup { result: Err(WorkerFailure { message }), .. }) => {
+                Event::SetupFailed { session, worker, strategy, message: message.clone() }
             }
-            Some(FinishedSetUp { made: Ok(_), took }) => {
-                Event::SetupDone { session, worker, engine, took: *took }
+            Some(FinishedSetup { result: Ok(_), elapsed }) => {
+                Event::SetupDone { session, worker, strategy, elapsed: *elapsed }
             }
-            None => Event::SetupDone { session, worker, engine, took: Duration::ZERO },
+            None => Event::SetupDone { session, worker, strategy, elapsed: Duration::ZERO },
         });
         // One reply per request. A session that is gone by now no longer wants it.
-        reply_to.do_send(SetUpDone { finished });
+        reply_to.do_send(SetupDone { finished });
         self.report_ready(ctx);
     }
 
     /// Goes on when what the work was charged has passed, and does nothing else before; at once where time is
     /// measured.
-    fn when_paid(
+    fn after_simulated_time(
         &mut self,
         stopwatch: &Stopwatch,
         ctx: &mut Context<Self>,
-        then: impl FnOnce(&mut Self, &mut Context<Self>) + 'static,
+        callback: impl FnOnce(&mut Self, &mut Context<Self>) + 'static,
     ) {
-        let unpaid = stopwatch.unpaid();
-        if unpaid.is_zero() {
-            then(self, ctx);
+        let remaining = stopwatch.charged_time();
+        if remaining.is_zero() {
+            callback(self, ctx);
         } else {
-            let paid = wrap_future::<_, Self>(self.environment.clock.sleep(unpaid));
-            ctx.wait(paid.map(|(), worker, ctx| then(worker, ctx)));
+            let delay = wrap_future::<_, Self>(self.environment.clock.sleep(remaining));
+            ctx.wait(delay.map(|(), worker, ctx| callback(worker, ctx)));
         }
     }
 }
@@ -125,7 +125,7 @@ impl SolverWorker {
 struct FinishedQuantum {
     session: SessionId,
     reply_to: Recipient<QuantumDone>,
-    returned: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
+    result: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
 }
 
 impl Actor for SolverWorker {
@@ -142,69 +142,79 @@ impl Handler<RunQuantum> for SolverWorker {
 
     fn handle(&mut self, quantum: RunQuantum, ctx: &mut Self::Context) {
         let RunQuantum { quantum, reply_to } = quantum;
-        let Quantum { session, mut solve, input, lane, budget, waiting_edits, asked_at, unwanted } =
-            *quantum;
+        let Quantum {
+            session,
+            mut solve,
+            input,
+            lane,
+            budget,
+            pending_edits,
+            requested_at,
+            cancel,
+        } = *quantum;
         if self.lane == Lane::Inline {
-            self.queue_length.take_off();
-            self.begun += 1;
-            let others_wait = self.queue_length.count() > 0;
-            if others_wait && self.begun.is_multiple_of(INLINE_RUNS_AT_ONCE) {
+            self.queue_length.decrement();
+            self.inline_runs += 1;
+            let has_backlog = self.queue_length.count() > 0;
+            if has_backlog && self.inline_runs.is_multiple_of(INLINE_RUNS_PER_YIELD) {
                 ctx.wait(wrap_future(tokio::task::yield_now()));
             }
         }
-        let waited = self.environment.clock.now().since(asked_at);
+        let waited = self.environment.clock.now().since(requested_at);
         let started = Event::QuantumStarted { session, worker: self.worker, waited };
         self.environment.recorder.record(started);
 
         let queue = self.queue_length.clone();
-        let budget = QuantumBudget { fair: budget, queue, edits: waiting_edits, lane };
+        let budget = QuantumBudget { fair_share: budget, queue, edits: pending_edits, lane };
         let mut stopwatch = self.environment.stopwatch();
         for fault in self.environment.memory_faults(session) {
-            solve.solver_mut().suffer(fault);
+            solve.solver_mut().inject_fault(fault);
         }
-        let is_to_fail = solve.solver().is_settled() && self.environment.fails_worker();
-        let ran = catch_unwind(AssertUnwindSafe(|| match unwanted.is_cancelled() {
+        let inject_panic = solve.solver().is_settled() && self.environment.should_fail_worker();
+        let outcome = catch_unwind(AssertUnwindSafe(|| match cancel.is_cancelled() {
             // Without the hook that tells of a panic: this one is known.
-            _ if is_to_fail => resume_unwind(Box::new("it was to fail")),
+            _ if inject_panic => resume_unwind(Box::new("it was to fail")),
             true => QuantumReport::default(),
-            false => solve.run(input, &budget, &mut stopwatch, &unwanted),
+            false => solve.run(input, &budget, &mut stopwatch, &cancel),
         }));
-        let returned = match ran {
+        let result = match outcome {
             Ok(report) => Ok((solve, report)),
             Err(panic) => Err(WorkerFailure { message: panic_message(panic.as_ref()) }),
         };
-        let answer = FinishedQuantum { session, reply_to, returned };
-        self.when_paid(&stopwatch, ctx, move |worker, ctx| worker.deliver(answer, ctx));
+        let finished = FinishedQuantum { session, reply_to, result };
+        self.after_simulated_time(&stopwatch, ctx, move |worker, ctx| {
+            worker.deliver(finished, ctx)
+        });
     }
 }
 
-impl Handler<RunSetUp> for SolverWorker {
+impl Handler<RunSetup> for SolverWorker {
     type Result = ();
 
-    fn handle(&mut self, set_up: RunSetUp, ctx: &mut Self::Context) {
-        let RunSetUp { session, job, asked_at, unwanted, reply_to } = set_up;
-        let (engine, waited) = (job.engine(), self.environment.clock.now().since(asked_at));
-        let started = Event::SetupStarted { session, worker: self.worker, engine, waited };
+    fn handle(&mut self, setup: RunSetup, ctx: &mut Self::Context) {
+        let RunSetup { session, job, requested_at, cancel, reply_to } = setup;
+        let (strategy, waited) = (job.strategy(), self.environment.clock.now().since(requested_at));
+        let started = Event::SetupStarted { session, worker: self.worker, strategy, waited };
         self.environment.recorder.record(started);
 
         let mut stopwatch = self.environment.stopwatch();
-        let made = match unwanted.is_cancelled() {
+        let result = match cancel.is_cancelled() {
             true => None,
             false => Some(catch_unwind(AssertUnwindSafe(|| Box::new(job.run())))),
         };
-        let finished = made.map(|made| match made {
-            Ok(made) => {
-                let took = stopwatch.lap(made.work());
-                FinishedSetUp { made: Ok(made), took }
+        let finished = result.map(|result| match result {
+            Ok(result) => {
+                let elapsed = stopwatch.lap(result.work());
+                FinishedSetup { result: Ok(result), elapsed }
             }
             Err(panic) => {
-                let took = stopwatch.lap(Work::default());
+                let elapsed = stopwatch.lap(Work::default());
                 let failure = WorkerFailure { message: panic_message(panic.as_ref()) };
-                FinishedSetUp { made: Err(failure), took }
+                FinishedSetup { result: Err(failure), elapsed }
             }
         });
-        self.when_paid(&stopwatch, ctx, move |worker, ctx| {
-            worker.deliver_set_up(session, engine, &reply_to, finished, ctx);
+        self.after_simulated_time(&stopwatch, ctx, move |worker, ctx| {
+            worker.deliver_setup(session, strategy, &reply_to, finished, ctx);
         });
     }
 }
@@ -228,16 +238,16 @@ mod tests {
     use crate::runtime::clock::Clock;
     use crate::runtime::environment::tests::environment;
     use crate::runtime::recorder::{EventSink, Record, Recorder};
-    use crate::session::inline_runs::tests::run_of;
+    use crate::session::inline_dispatcher::tests::small_quantum;
 
     /// Stands where the queue stands, and keeps no handle to a worker.
-    struct Forgetful(mpsc::UnboundedSender<actix::WeakRecipient<RunQuantum>>);
+    struct WeakQueue(mpsc::UnboundedSender<actix::WeakRecipient<RunQuantum>>);
 
-    impl Actor for Forgetful {
+    impl Actor for WeakQueue {
         type Context = Context<Self>;
     }
 
-    impl Handler<WorkerReady> for Forgetful {
+    impl Handler<WorkerReady> for WeakQueue {
         type Result = ();
 
         fn handle(&mut self, ready: WorkerReady, _: &mut Self::Context) {
@@ -246,9 +256,9 @@ mod tests {
     }
 
     /// Writes down when a run begins, and when its session is told.
-    struct Noting(Arc<std::sync::Mutex<Vec<&'static str>>>);
+    struct EventLog(Arc<std::sync::Mutex<Vec<&'static str>>>);
 
-    impl EventSink for Noting {
+    impl EventSink for EventLog {
         fn accept(&self, record: Record) {
             if let Event::QuantumStarted { .. } = record.event {
                 self.0.lock().unwrap().push("begun");
@@ -256,11 +266,11 @@ mod tests {
         }
     }
 
-    impl Actor for Noting {
+    impl Actor for EventLog {
         type Context = Context<Self>;
     }
 
-    impl Handler<QuantumDone> for Noting {
+    impl Handler<QuantumDone> for EventLog {
         type Result = ();
 
         fn handle(&mut self, _: QuantumDone, _: &mut Self::Context) {
@@ -269,37 +279,37 @@ mod tests {
     }
 
     #[test]
-    fn sessions_are_told_between_the_inline_runs_of_others() {
+    fn results_are_delivered_between_inline_runs() {
         actix::System::new().block_on(async {
-            let notes = Arc::<std::sync::Mutex<Vec<_>>>::default();
-            let session = Noting(Arc::clone(&notes)).start();
+            let log = Arc::<std::sync::Mutex<Vec<_>>>::default();
+            let session = EventLog(Arc::clone(&log)).start();
             let waiting = QueueLength::default();
             let lane = (Lane::Inline, waiting.clone());
             let clock = Clock::system();
-            let noting = Arc::new(Noting(Arc::clone(&notes)));
-            let recorder = Recorder::new(NodeId(0), clock.clone(), noting);
+            let sink = Arc::new(EventLog(Arc::clone(&log)));
+            let recorder = Recorder::new(NodeId(0), clock.clone(), sink);
             let environment = Environment { recorder, ..environment(clock) };
             let worker = SolverWorker::new(WorkerId(0), lane, environment, None).start();
             for number in 0..12 {
-                waiting.add();
-                worker.do_send(run_of(number, session.clone().recipient()));
+                waiting.increment();
+                worker.do_send(small_quantum(number, session.clone().recipient()));
             }
-            while notes.lock().unwrap().len() < 24 {
+            while log.lock().unwrap().len() < 24 {
                 tokio::task::yield_now().await;
             }
-            let notes = notes.lock().unwrap();
-            let first_told = notes.iter().position(|note| *note == "told");
-            assert_eq!(first_told, Some(INLINE_RUNS_AT_ONCE as usize), "{notes:?}");
+            let log = log.lock().unwrap();
+            let first_result = log.iter().position(|entry| *entry == "told");
+            assert_eq!(first_result, Some(INLINE_RUNS_PER_YIELD as usize), "{log:?}");
             assert_eq!(waiting.count(), 0);
         });
     }
 
     #[test]
-    fn a_worker_to_which_nobody_holds_a_handle_goes_on() {
+    fn worker_survives_without_external_handles() {
         actix::System::new().block_on(async {
-            let (sent, mut received) = mpsc::unbounded_channel();
+            let (sender, mut receiver) = mpsc::unbounded_channel();
             let environment = environment(Clock::system());
-            let queue = Forgetful(sent).start().recipient();
+            let queue = WeakQueue(sender).start().recipient();
             SolverWorker::new(
                 WorkerId(0),
                 (Lane::Short, QueueLength::default()),
@@ -307,7 +317,7 @@ mod tests {
                 Some(queue),
             )
             .start();
-            let worker = received.recv().await.expect("a worker reports when it starts");
+            let worker = receiver.recv().await.expect("a worker reports when it starts");
             // Long enough for its context to look around once more.
             for _ in 0..10 {
                 tokio::task::yield_now().await;

@@ -13,26 +13,26 @@ use crate::protocol::verification::VerificationResult;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::environment::Environment;
 use crate::session::messages::{
-    Challenge, CostsUnavailable, ProbeRows, QuestionUnavailable, Verification, Verify,
+    Challenge, ProbeRows, QueryError, SessionError, Verification, Verify,
 };
-use crate::session::question::{ProbedState, Sample};
+use crate::session::query::{ProbeResult, RowSample};
 
 /// See the module.
 pub struct Verifier {
-    draws: ChaCha8Rng,
+    rng: ChaCha8Rng,
 }
 
 impl Verifier {
     pub fn new(environment: &Environment) -> Self {
-        Self { draws: environment.entropy.stream("verifier") }
+        Self { rng: environment.entropy.stream("verifier") }
     }
 
     /// `probes` sets of distinct rows out of `unknowns`, each in ascending order.
-    fn draw(&mut self, probes: usize, unknowns: usize) -> Vec<Vec<u32>> {
+    fn sample_probes(&mut self, probes: usize, unknowns: usize) -> Vec<Vec<u32>> {
         let amount = PROBE_ROWS.min(unknowns);
         let mut probe = |_| {
-            let drawn = index::sample(&mut self.draws, unknowns, amount);
-            let mut rows: Vec<u32> = drawn.iter().map(|row| row as u32).collect();
+            let sampled = index::sample(&mut self.rng, unknowns, amount);
+            let mut rows: Vec<u32> = sampled.iter().map(|row| row as u32).collect();
             rows.sort_unstable();
             rows
         };
@@ -45,42 +45,47 @@ impl Actor for Verifier {
 }
 
 impl Handler<Verify> for Verifier {
-    type Result = Cancellable<Result<Verification, QuestionUnavailable>>;
+    type Result = Cancellable<Result<Verification, QueryError>>;
 
     fn handle(&mut self, verify: Verify, _: &mut Self::Context) -> Self::Result {
-        let Verify { probes, unknowns, asked } = verify;
-        let probe_id = ProbeId(self.draws.next_u64());
-        let sample = match asked {
-            Challenge::Random { probes } => Sample::Probes(self.draw(probes, unknowns)),
-            Challenge::Rows(rows) => Sample::Probes(vec![rows]),
-            Challenge::Exhaustive => Sample::All,
+        let Verify { probes, unknowns, challenge } = verify;
+        let probe_id = ProbeId(self.rng.next_u64());
+        let sample = match challenge {
+            Challenge::Random { probes } => RowSample::Probes(self.sample_probes(probes, unknowns)),
+            Challenge::Rows(rows) => RowSample::Probes(vec![rows]),
+            Challenge::Exhaustive => RowSample::All,
         };
         Cancellable::new(async move {
-            let ask = |sample| async {
-                let answered = probes.send(ProbeRows(sample)).await;
-                answered.unwrap_or(Err(CostsUnavailable::Ended.into()))
+            let probe = |sample| async {
+                let response = probes.send(ProbeRows(sample)).await;
+                response.unwrap_or(Err(SessionError::Ended.into()))
             };
-            let is_of_all = sample == Sample::All;
-            let mut state = ask(sample).await?;
-            let escalated = !is_of_all && state.verdict.is_suspicious(&state.claim);
+            let is_exhaustive = sample == RowSample::All;
+            let mut state = probe(sample).await?;
+            let escalated = !is_exhaustive && state.verdict.is_suspicious(&state.claim);
             if escalated {
-                state = ask(Sample::All).await?;
+                state = probe(RowSample::All).await?;
             }
-            Ok(Verification { probe_id, state, looked_at_all: is_of_all || escalated, escalated })
+            Ok(Verification {
+                probe_id,
+                state,
+                is_exhaustive: is_exhaustive || escalated,
+                escalated,
+            })
         })
     }
 }
 
 impl From<Verification> for VerificationResult {
     fn from(verification: Verification) -> Self {
-        let Verification { probe_id, state, looked_at_all, escalated } = verification;
-        let ProbedState { system_version, iteration, claim, verdict, is_being_corrected, took } =
+        let Verification { probe_id, state, is_exhaustive: checked_all, escalated } = verification;
+        let ProbeResult { system_version, iteration, claim, verdict, is_being_corrected, elapsed } =
             state;
         Self {
-            exhaustive: looked_at_all,
+            exhaustive: checked_all,
             escalated,
             correction_applied: is_being_corrected,
-            verification_time_ms: took.as_secs_f64() * 1e3,
+            verification_time_ms: elapsed.as_secs_f64() * 1e3,
             ..Self::new(probe_id, system_version, iteration, &claim, verdict)
         }
     }
@@ -93,16 +98,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_drawn_evenly_and_none_twice_in_a_probe() {
-        let mut verifier = Verifier { draws: ChaCha8Rng::seed_from_u64(3) };
-        let mut drawn = vec![0u32; 1_000];
-        for probe in verifier.draw(2_000, 1_000) {
+    fn probe_rows_are_uniform_and_distinct() {
+        let mut verifier = Verifier { rng: ChaCha8Rng::seed_from_u64(3) };
+        let mut counts = vec![0u32; 1_000];
+        for probe in verifier.sample_probes(2_000, 1_000) {
             assert_eq!(probe.len(), PROBE_ROWS);
             assert!(probe.is_sorted_by(|a, b| a < b), "distinct and in order");
-            probe.iter().for_each(|row| drawn[*row as usize] += 1);
+            probe.iter().for_each(|row| counts[*row as usize] += 1);
         }
         // Binomial with mean 200 and standard deviation 13.4: five of them.
-        assert!(drawn.iter().all(|count| (133..=267).contains(count)), "{drawn:?}");
-        assert_eq!(verifier.draw(2, 3), [[0, 1, 2], [0, 1, 2]]);
+        assert!(counts.iter().all(|count| (133..=267).contains(count)), "{counts:?}");
+        assert_eq!(verifier.sample_probes(2, 3), [[0, 1, 2], [0, 1, 2]]);
     }
 }

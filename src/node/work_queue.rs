@@ -12,7 +12,7 @@ use actix::{Actor, Context, Handler};
 
 use crate::node::messages::WorkerReady;
 use crate::policy::scheduling::{Lane, QueueLength};
-use crate::session::messages::{RunQuantum, RunSetUp};
+use crate::session::messages::{RunQuantum, RunSetup};
 
 /// The actor between the sessions of a node and its workers.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub struct WorkQueue {
 
 #[derive(Default)]
 struct LaneQueue {
-    waiting: VecDeque<Unit>,
+    waiting: VecDeque<Job>,
     /// What the workers of the lane see of it.
     length: QueueLength,
     /// Who has rested least is last.
@@ -31,26 +31,26 @@ struct LaneQueue {
 }
 
 /// What a worker does at a time.
-enum Unit {
+enum Job {
     Quantum(RunQuantum),
-    SetUp(RunSetUp),
+    Setup(RunSetup),
 }
 
 impl LaneQueue {
     fn dispatch(&mut self) {
         self.dispatch_all();
-        self.length.tell(self.waiting.len());
+        self.length.set(self.waiting.len());
     }
 
     fn dispatch_all(&mut self) {
         while !self.waiting.is_empty() && !self.ready.is_empty() {
-            let (Some(unit), Some(worker)) = (self.waiting.pop_front(), self.ready.pop()) else {
+            let (Some(job), Some(worker)) = (self.waiting.pop_front(), self.ready.pop()) else {
                 return;
             };
             // A worker that said it is ready has an empty mailbox: one message per `WorkerReady`.
-            match unit {
-                Unit::Quantum(quantum) => worker.run.do_send(quantum),
-                Unit::SetUp(set_up) => worker.set_up.do_send(set_up),
+            match job {
+                Job::Quantum(quantum) => worker.run.do_send(quantum),
+                Job::Setup(setup) => worker.setup.do_send(setup),
             }
         }
     }
@@ -83,16 +83,16 @@ impl Handler<RunQuantum> for WorkQueue {
 
     fn handle(&mut self, quantum: RunQuantum, _: &mut Self::Context) {
         let lane = self.lane(quantum.quantum.lane);
-        lane.waiting.push_back(Unit::Quantum(quantum));
+        lane.waiting.push_back(Job::Quantum(quantum));
         lane.dispatch();
     }
 }
 
-impl Handler<RunSetUp> for WorkQueue {
+impl Handler<RunSetup> for WorkQueue {
     type Result = ();
 
-    fn handle(&mut self, set_up: RunSetUp, _: &mut Self::Context) {
-        self.heavy.waiting.push_back(Unit::SetUp(set_up));
+    fn handle(&mut self, setup: RunSetup, _: &mut Self::Context) {
+        self.heavy.waiting.push_back(Job::Setup(setup));
         self.heavy.dispatch();
     }
 }

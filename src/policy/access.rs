@@ -40,7 +40,7 @@ impl Default for Tenant {
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum Right {
+pub enum Permission {
     /// Follow sessions, read them, ask them, have them verified.
     Read,
     /// Change the costs of live sessions.
@@ -53,7 +53,7 @@ pub enum Right {
     Admin,
 }
 
-impl Right {
+impl Permission {
     pub const ALL: [Self; 5] = [Self::Read, Self::Change, Self::Solve, Self::Metrics, Self::Admin];
 
     pub fn as_str(self) -> &'static str {
@@ -66,8 +66,8 @@ impl Right {
         }
     }
 
-    pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|right| right.as_str() == name)
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|permission| permission.as_str() == name)
     }
 
     fn bit(self) -> u8 {
@@ -75,7 +75,7 @@ impl Right {
     }
 }
 
-impl fmt::Display for Right {
+impl fmt::Display for Permission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
@@ -83,20 +83,22 @@ impl fmt::Display for Right {
 
 /// A set of rights.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rights(u8);
+pub struct Permissions(u8);
 
-impl Rights {
+impl Permissions {
     /// Whether everything that `others` allow is allowed.
-    pub fn include(self, others: Self) -> bool {
-        Right::ALL.into_iter().all(|right| self.contains(right) || !others.contains(right))
+    pub fn contains_all(self, other: Self) -> bool {
+        Permission::ALL
+            .into_iter()
+            .all(|permission| self.contains(permission) || !other.contains(permission))
     }
 
-    pub fn contains(self, right: Right) -> bool {
-        let more = match right {
-            Right::Read => Right::Solve.bit(),
+    pub fn contains(self, permission: Permission) -> bool {
+        let implied = match permission {
+            Permission::Read => Permission::Solve.bit(),
             _ => 0,
         };
-        self.0 & (right.bit() | Right::Admin.bit() | more) != 0
+        self.0 & (permission.bit() | Permission::Admin.bit() | implied) != 0
     }
 
     pub fn is_empty(self) -> bool {
@@ -104,9 +106,9 @@ impl Rights {
     }
 }
 
-impl FromIterator<Right> for Rights {
-    fn from_iter<T: IntoIterator<Item = Right>>(rights: T) -> Self {
-        Self(rights.into_iter().fold(0, |bits, right| bits | right.bit()))
+impl FromIterator<Permission> for Permissions {
+    fn from_iter<T: IntoIterator<Item = Permission>>(permissions: T) -> Self {
+        Self(permissions.into_iter().fold(0, |bits, permission| bits | permission.bit()))
     }
 }
 
@@ -116,40 +118,40 @@ pub struct Caller {
     /// Requests are counted by it, within a tenant.
     pub name: Arc<str>,
     pub tenant: Tenant,
-    pub rights: Rights,
+    pub permissions: Permissions,
     /// The one session that he may read, where it is not all of his tenant's.
-    pub only: Option<SessionId>,
+    pub session_scope: Option<SessionId>,
 }
 
 impl Caller {
     /// Whoever asks a server that knows no keys.
-    pub fn anybody() -> Arc<Self> {
-        static ANYBODY: LazyLock<Arc<Caller>> = LazyLock::new(|| {
+    pub fn anonymous() -> Arc<Self> {
+        static ANONYMOUS: LazyLock<Arc<Caller>> = LazyLock::new(|| {
             Arc::new(Caller {
-                name: "anybody".into(),
+                name: "anonymous".into(),
                 tenant: Tenant::default(),
-                rights: Rights::from_iter([Right::Admin]),
-                only: None,
+                permissions: Permissions::from_iter([Permission::Admin]),
+                session_scope: None,
             })
         });
-        Arc::clone(&ANYBODY)
+        Arc::clone(&ANONYMOUS)
     }
 
-    pub fn may(&self, right: Right) -> bool {
-        self.rights.contains(right)
+    pub fn has_permission(&self, permission: Permission) -> bool {
+        self.permissions.contains(permission)
     }
 
     /// Whether there is such a session for this caller.
-    pub fn sees(&self, session: SessionId, tenant: &Tenant) -> bool {
-        match self.only {
-            Some(only) => only == session && self.tenant == *tenant,
-            None => self.sees_all() || self.tenant == *tenant,
+    pub fn can_access(&self, session: SessionId, tenant: &Tenant) -> bool {
+        match self.session_scope {
+            Some(scope) => scope == session && self.tenant == *tenant,
+            None => self.can_access_all() || self.tenant == *tenant,
         }
     }
 
     /// Whether the sessions of all tenants are there for this caller.
-    pub fn sees_all(&self) -> bool {
-        self.only.is_none() && self.may(Right::Admin)
+    pub fn can_access_all(&self) -> bool {
+        self.session_scope.is_none() && self.has_permission(Permission::Admin)
     }
 }
 
@@ -157,35 +159,48 @@ impl Caller {
 mod tests {
     use super::*;
 
-    fn caller(tenant: &str, rights: &[Right], only: Option<SessionId>) -> Caller {
-        let rights = rights.iter().copied().collect();
-        Caller { name: "a".into(), tenant: Tenant::new(tenant), rights, only }
+    fn caller(
+        tenant: &str,
+        permissions: &[Permission],
+        session_scope: Option<SessionId>,
+    ) -> Caller {
+        let permissions = permissions.iter().copied().collect();
+        Caller { name: "a".into(), tenant: Tenant::new(tenant), permissions, session_scope }
     }
 
     #[test]
-    fn to_operate_is_everything_and_who_solves_reads() {
-        for right in Right::ALL {
-            let holder = caller("grid", &[right], None);
-            for asked in Right::ALL {
-                let reads = (right, asked) == (Right::Solve, Right::Read);
-                let expected = asked == right || right == Right::Admin || reads;
-                assert_eq!(holder.may(asked), expected, "{right} for {asked}");
+    fn admin_implies_all_permissions_and_solve_implies_read() {
+        for permission in Permission::ALL {
+            let holder = caller("grid", &[permission], None);
+            for requested in Permission::ALL {
+                let is_implied = (permission, requested) == (Permission::Solve, Permission::Read);
+                let expected =
+                    requested == permission || permission == Permission::Admin || is_implied;
+                assert_eq!(
+                    holder.has_permission(requested),
+                    expected,
+                    "{permission} for {requested}"
+                );
             }
-            assert_eq!(Right::named(right.as_str()), Some(right));
+            assert_eq!(Permission::from_name(permission.as_str()), Some(permission));
         }
-        assert!(Rights::default().is_empty());
+        assert!(Permissions::default().is_empty());
     }
 
     #[test]
-    fn sessions_are_there_for_their_tenant_for_operators_and_by_a_link_alone() {
+    fn session_is_visible_only_to_its_tenant_admins_and_signed_links() {
         let [session, other] = [1, 2].map(SessionId::from_random_bits);
         let (grid, heat) = (Tenant::new("grid"), Tenant::new("heat"));
-        let member = caller("grid", &[Right::Read], None);
-        assert!(member.sees(session, &grid) && !member.sees(session, &heat));
-        let operator = caller("grid", &[Right::Admin], None);
-        assert!(operator.sees(session, &grid) && operator.sees(session, &heat));
-        let link = caller("grid", &[Right::Read], Some(session));
-        assert!(link.sees(session, &grid) && !link.sees(other, &grid) && !link.sees_all());
-        assert!(!link.sees(session, &heat));
+        let reader = caller("grid", &[Permission::Read], None);
+        assert!(reader.can_access(session, &grid) && !reader.can_access(session, &heat));
+        let operator = caller("grid", &[Permission::Admin], None);
+        assert!(operator.can_access(session, &grid) && operator.can_access(session, &heat));
+        let link = caller("grid", &[Permission::Read], Some(session));
+        assert!(
+            link.can_access(session, &grid)
+                && !link.can_access(other, &grid)
+                && !link.can_access_all()
+        );
+        assert!(!link.can_access(session, &heat));
     }
 }

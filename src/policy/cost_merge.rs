@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::UnknownName;
+use weir_solver::ParseNameError;
 
 /// A session's `cost_aggregation` (plan 2.1).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub enum CostAggregation {
 
 /// What one agent says of one entry.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Voice {
+pub struct AgentValue {
     pub value: f64,
     /// From 0 to 1.
     pub confidence: f64,
@@ -44,21 +44,23 @@ impl CostAggregation {
 
     /// Merges finite voices, given in the order of their arrival; none if there are none. That order changes no bit of
     /// the result, except for [`Last`](Self::Last). O(n log n).
-    pub fn merge(self, mut voices: Vec<Voice>) -> Option<f64> {
-        let (last, count) = (voices.last()?.value, voices.len());
-        voices.sort_by(|one, other| {
+    pub fn merge(self, mut values: Vec<AgentValue>) -> Option<f64> {
+        let (last, count) = (values.last()?.value, values.len());
+        values.sort_by(|one, other| {
             one.value.total_cmp(&other.value).then(one.confidence.total_cmp(&other.confidence))
         });
-        let trimmed = |cut: usize| mean(&voices[cut..count - cut], |_| 1.0);
+        let trimmed = |cut: usize| mean(&values[cut..count - cut], |_| 1.0);
         Some(match self {
             Self::WeightedAverage => {
-                match voices.iter().map(|voice| voice.confidence).fold(0.0, f64::max) {
+                match values.iter().map(|reported| reported.confidence).fold(0.0, f64::max) {
                     0.0 => trimmed(0),
                     // Products with tiny confidences would underflow.
-                    most => mean(&voices, |voice| voice.confidence / most),
+                    max_confidence => {
+                        mean(&values, |reported| reported.confidence / max_confidence)
+                    }
                 }
             }
-            Self::Sum => voices.iter().map(|voice| voice.value).sum(),
+            Self::Sum => values.iter().map(|reported| reported.value).sum(),
             Self::Median => trimmed((count - 1) / 2),
             Self::TrimmedMean => trimmed(count / 3),
             Self::Last => last,
@@ -67,17 +69,17 @@ impl CostAggregation {
 }
 
 /// Rounding does not take it beyond the values, so agents that agree get exactly their value.
-fn mean(sorted: &[Voice], weight: impl Fn(&Voice) -> f64) -> f64 {
-    let sum: f64 = sorted.iter().map(|voice| weight(voice) * voice.value).sum();
+fn mean(sorted: &[AgentValue], weight: impl Fn(&AgentValue) -> f64) -> f64 {
+    let sum: f64 = sorted.iter().map(|reported| weight(reported) * reported.value).sum();
     let mean = sum / sorted.iter().map(weight).sum::<f64>();
     mean.clamp(sorted[0].value, sorted[sorted.len() - 1].value)
 }
 
 impl FromStr for CostAggregation {
-    type Err = UnknownName;
+    type Err = ParseNameError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownName> {
-        let unknown = || UnknownName {
+    fn from_str(name: &str) -> Result<Self, ParseNameError> {
+        let unknown = || ParseNameError {
             found: name.to_owned(),
             expected: Self::ALL.map(Self::as_str).to_vec(),
         };
@@ -94,14 +96,17 @@ mod tests {
     use super::CostAggregation::*;
     use super::*;
 
-    fn check(voices: &[(f64, f64)], expected: [f64; 5]) {
-        let voices: Vec<_> =
-            voices.iter().map(|&(value, confidence)| Voice { value, confidence }).collect();
-        assert_eq!(CostAggregation::ALL.map(|way| way.merge(voices.clone()).unwrap()), expected);
+    fn check(values: &[(f64, f64)], expected: [f64; 5]) {
+        let values: Vec<_> =
+            values.iter().map(|&(value, confidence)| AgentValue { value, confidence }).collect();
+        assert_eq!(
+            CostAggregation::ALL.map(|aggregation| aggregation.merge(values.clone()).unwrap()),
+            expected
+        );
     }
 
     #[test]
-    fn each_aggregation_gives_the_value_that_was_worked_out_by_hand() {
+    fn aggregations_match_hand_computed_values() {
         check(&[(0.1, 0.3)], [0.1; 5]);
         check(&[(8.0, 0.25), (3.0, 1.0)], [4.0, 11.0, 5.5, 5.5, 3.0]);
         check(
@@ -114,54 +119,58 @@ mod tests {
     }
 
     /// Voices around a centre of any magnitude. They may all agree.
-    fn draw(count: usize, draws: &mut ChaCha8Rng) -> Vec<Voice> {
-        let centre = draws.random_range(-1.0..1.0) * 10_f64.powi(draws.random_range(-30..27));
-        let spread = centre * [0.0, 1e-15, 0.1, 10.0][draws.random_range(0..4)];
-        let voice = |_| Voice {
-            value: centre + spread * draws.random_range(-1.0..1.0),
-            confidence: draws.random(),
+    fn random_values(count: usize, rng: &mut ChaCha8Rng) -> Vec<AgentValue> {
+        let center = rng.random_range(-1.0..1.0) * 10_f64.powi(rng.random_range(-30..27));
+        let spread = center * [0.0, 1e-15, 0.1, 10.0][rng.random_range(0..4)];
+        let reported = |_| AgentValue {
+            value: center + spread * rng.random_range(-1.0..1.0),
+            confidence: rng.random(),
         };
-        (0..count).map(voice).collect()
+        (0..count).map(reported).collect()
     }
 
-    /// In how many of 10,000 cases up to `liars_max` liars move the result beyond the honest values.
-    fn cases_moved(way: CostAggregation, liars_max: usize, honest: fn(usize) -> usize) -> usize {
-        let mut draws = ChaCha8Rng::seed_from_u64(36);
-        let is_moved = |_: &u32| {
-            let liars = draws.random_range(1..=liars_max);
-            let honest = draw(honest(liars), &mut draws);
-            let mut all = [draw(liars, &mut draws), honest.clone()].concat();
-            all.shuffle(&mut draws);
-            let merged = way.merge(all).unwrap();
+    /// In how many of 10,000 cases up to `max_byzantine` liars move the result beyond the honest values.
+    fn count_outside_honest_range(
+        aggregation: CostAggregation,
+        max_byzantine: usize,
+        honest: fn(usize) -> usize,
+    ) -> usize {
+        let mut rng = ChaCha8Rng::seed_from_u64(36);
+        let is_outside = |_: &u32| {
+            let byzantine = rng.random_range(1..=max_byzantine);
+            let honest = random_values(honest(byzantine), &mut rng);
+            let mut all = [random_values(byzantine, &mut rng), honest.clone()].concat();
+            all.shuffle(&mut rng);
+            let merged = aggregation.merge(all).unwrap();
             !(honest.iter().any(|it| it.value <= merged)
                 && honest.iter().any(|it| it.value >= merged))
         };
-        (0..10_000).filter(is_moved).count()
+        (0..10_000).filter(is_outside).count()
     }
 
     #[test]
-    fn with_f_false_reports_of_2f_plus_1_the_median_lies_within_the_honest_ones() {
-        assert_eq!(cases_moved(Median, 31, |liars| liars + 1), 0);
+    fn median_tolerates_f_byzantine_agents_of_2f_plus_1() {
+        assert_eq!(count_outside_honest_range(Median, 31, |byzantine| byzantine + 1), 0);
         assert!(
-            cases_moved(Median, 31, |liars| liars) > 5_000,
+            count_outside_honest_range(Median, 31, |byzantine| byzantine) > 5_000,
             "one honest agent fewer is too few"
         );
     }
 
     #[test]
-    fn a_third_of_liars_cannot_move_the_trimmed_mean_beyond_the_honest() {
-        assert_eq!(cases_moved(TrimmedMean, 21, |liars| 2 * liars), 0);
+    fn trimmed_mean_tolerates_one_third_byzantine_agents() {
+        assert_eq!(count_outside_honest_range(TrimmedMean, 21, |byzantine| 2 * byzantine), 0);
     }
 
     #[test]
-    fn the_order_of_arrival_changes_no_bit() {
-        let mut draws = ChaCha8Rng::seed_from_u64(1);
+    fn result_is_bitwise_independent_of_arrival_order() {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
         for count in 1..=64 {
-            let mut voices = draw(count, &mut draws);
-            for way in [WeightedAverage, Sum, Median, TrimmedMean] {
-                let before = way.merge(voices.clone()).map(f64::to_bits);
-                voices.shuffle(&mut draws);
-                assert_eq!(way.merge(voices.clone()).map(f64::to_bits), before);
+            let mut values = random_values(count, &mut rng);
+            for aggregation in [WeightedAverage, Sum, Median, TrimmedMean] {
+                let before = aggregation.merge(values.clone()).map(f64::to_bits);
+                values.shuffle(&mut rng);
+                assert_eq!(aggregation.merge(values.clone()).map(f64::to_bits), before);
             }
         }
     }

@@ -37,9 +37,9 @@ pub enum Persistence {
 
 /// Since when a store has been at something, for those who promise what it will do. Times count from the node's start.
 #[derive(Debug, Clone, Default)]
-pub struct AtWork(Arc<AtomicU64>);
+pub struct StoreActivity(Arc<AtomicU64>);
 
-impl AtWork {
+impl StoreActivity {
     pub fn begin(&self, now: Duration) {
         self.0.store(now.as_nanos() as u64 + 1, Ordering::Relaxed);
     }
@@ -57,32 +57,32 @@ impl AtWork {
 
 /// Numbers of frames and of versions that each life of a session has for itself: more than an hour of the
 /// fastest stream can use, and so few that 900,000 lives fit where a double counts exactly.
-const NUMBERS_PER_LIFE: u64 = 10_000_000_000;
+const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
 
 /// The number after which a session that was taken up for the `life`-th time goes on, so that none that was
 /// ever announced names anything else.
-pub fn first_number(life: u64) -> u64 {
-    life.saturating_mul(NUMBERS_PER_LIFE)
+pub fn epoch_start(epoch: u64) -> u64 {
+    epoch.saturating_mul(NUMBERS_PER_EPOCH)
 }
 
 /// How often a session had been taken up when it came to this number.
-pub fn life_of(number: u64) -> u64 {
-    number / NUMBERS_PER_LIFE
+pub fn epoch_of(number: u64) -> u64 {
+    number / NUMBERS_PER_EPOCH
 }
 
 /// The same where senders of changes wait for it.
-pub const RETRY_WHILE_AWAITED: Duration = Duration::from_secs(1);
+pub const RETRY_DELAY_WITH_WAITERS: Duration = Duration::from_secs(1);
 
 /// The wait before a store that has failed `failures` times in a row is tried again.
-pub fn retry_after(failures: u32) -> Duration {
+pub fn retry_backoff(failures: u32) -> Duration {
     Duration::from_secs(1 << failures.saturating_sub(1).min(5)).min(Duration::from_secs(30))
 }
 
 /// Whether a log of so many bytes is to be replaced by a checkpoint of about so many: then what is written
 /// is at most twice what changes.
-pub fn wants_checkpoint(logged_bytes: u64, checkpoint_bytes: u64) -> bool {
-    const LOG_BYTES_KEPT: u64 = 4 << 20;
-    logged_bytes > checkpoint_bytes.max(LOG_BYTES_KEPT)
+pub fn needs_checkpoint(logged_bytes: u64, checkpoint_bytes: u64) -> bool {
+    const MIN_LOG_BYTES: u64 = 4 << 20;
+    logged_bytes > checkpoint_bytes.max(MIN_LOG_BYTES)
 }
 
 #[cfg(test)]
@@ -90,10 +90,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lives_share_no_number_and_waits_grow_to_half_a_minute() {
-        assert_eq!(first_number(2) - first_number(1), NUMBERS_PER_LIFE);
-        assert!(first_number(900_000) < 1 << 53);
-        let waits = [1, 2, 3, 5, 6, 40].map(|failures| retry_after(failures).as_secs());
-        assert_eq!(waits, [1, 2, 4, 16, 30, 30]);
+    fn epochs_are_disjoint_and_backoff_is_capped_at_30_seconds() {
+        assert_eq!(epoch_start(2) - epoch_start(1), NUMBERS_PER_EPOCH);
+        assert!(epoch_start(900_000) < 1 << 53);
+        let delays = [1, 2, 3, 5, 6, 40].map(|failures| retry_backoff(failures).as_secs());
+        assert_eq!(delays, [1, 2, 4, 16, 30, 30]);
     }
 }

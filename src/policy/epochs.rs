@@ -8,10 +8,10 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::SystemVersion;
-use crate::policy::durability::{first_number, life_of};
+use crate::policy::durability::{epoch_of, epoch_start};
 
 /// Number of past epochs with updates that a session remembers, at 8 bytes each.
-const EPOCHS_MAX: usize = 1_024;
+const MAX_EPOCHS: usize = 1_024;
 
 /// The last surviving version of each past epoch. It is persisted with the session and does not change within an epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub enum VersionError {
     )]
     Lost { required: SystemVersion, last_surviving: SystemVersion },
     #[error(
-        "the update of version {} may have been lost; the session remembers only its last {EPOCHS_MAX} epochs",
+        "the update of version {} may have been lost; the session remembers only its last {MAX_EPOCHS} epochs",
         .required.0
     )]
     Forgotten { required: SystemVersion },
@@ -47,8 +47,8 @@ impl EpochHistory {
         if !is_initial(restored) {
             self.survivors.push(restored);
         }
-        if self.survivors.len() > EPOCHS_MAX {
-            self.oldest = life_of(self.survivors.remove(0).0) + 1;
+        if self.survivors.len() > MAX_EPOCHS {
+            self.oldest = epoch_of(self.survivors.remove(0).0) + 1;
         }
     }
 
@@ -57,7 +57,7 @@ impl EpochHistory {
     /// # Errors
     /// See [`VersionError`]. A version of a later epoch is [`VersionError::NotReached`].
     pub fn check(&self, required: SystemVersion) -> Result<(), VersionError> {
-        let epoch = life_of(required.0);
+        let epoch = epoch_of(required.0);
         match epoch.cmp(&self.current) {
             Ordering::Greater => Err(VersionError::NotReached { required }),
             Ordering::Equal => Ok(()),
@@ -71,14 +71,14 @@ impl EpochHistory {
     }
 
     fn last_surviving(&self, epoch: u64) -> SystemVersion {
-        let found = self.survivors.binary_search_by_key(&epoch, |version| life_of(version.0));
-        found.map_or(SystemVersion(first_number(epoch)), |at| self.survivors[at])
+        let found = self.survivors.binary_search_by_key(&epoch, |version| epoch_of(version.0));
+        found.map_or(SystemVersion(epoch_start(epoch)), |index| self.survivors[index])
     }
 }
 
 /// Whether this is the first version of its epoch, which no update has produced.
 fn is_initial(version: SystemVersion) -> bool {
-    version.0 == first_number(life_of(version.0))
+    version.0 == epoch_start(epoch_of(version.0))
 }
 
 #[cfg(test)]
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     fn version(epoch: u64, updates: u64) -> SystemVersion {
-        SystemVersion(first_number(epoch) + updates)
+        SystemVersion(epoch_start(epoch) + updates)
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn forgotten_epochs_are_not_reported_as_surviving() {
         let mut history = EpochHistory::default();
-        (0..=EPOCHS_MAX as u64).for_each(|epoch| history.begin(epoch + 1, version(epoch, 1)));
+        (0..=MAX_EPOCHS as u64).for_each(|epoch| history.begin(epoch + 1, version(epoch, 1)));
         let required = version(0, 1);
         assert_eq!(history.check(required), Err(VersionError::Forgotten { required }));
         assert_eq!(history.check(version(1, 1)), Ok(()));

@@ -6,31 +6,31 @@ use std::fmt;
 /// Something that always holds, or holds again soon after faults have ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
-    AcknowledgedUpdatesCount,
-    UpdatesCountOnce,
+    AcknowledgedUpdatesSurvive,
+    UpdatesApplyOnce,
     DecisionsAgree,
     LogsArePrefixes,
     DecisionsAreValid,
-    QuorumsAreWhole,
-    VotesAreNotTakenBack,
-    DecisionsGoOn,
+    QuorumsAreValid,
+    NoEquivocation,
+    ConsensusIsLive,
     ReplicasAreEqual,
-    SolutionsAreRight,
+    SolutionsAreCorrect,
     ResidualsAreTrue,
     StatesAreNotStale,
-    LiarsCertifyNothing,
+    NoFalseCertificates,
     SessionsHaveOneOwner,
-    ClocksDecideNothing,
+    ClockSkewIsSafe,
     FramesAreNumbered,
     MemoryIsBounded,
-    NothingIsLeftBehind,
+    NoLeaks,
     RequestsAreAnswered,
-    DriftIsFound,
+    DriftIsDetected,
     ClientsAreServed,
-    LatenciesAreKept,
-    WorldsRepeat,
+    LatencyIsBounded,
+    RunsAreDeterministic,
     MinoritiesAreSilent,
-    StreamsGoOn,
+    StreamsContinue,
     RequestsTakeOneHop,
     FalseReportsAreMasked,
     ExpectationsAreMet,
@@ -38,31 +38,31 @@ pub enum Invariant {
 
 impl Invariant {
     pub const ALL: [Self; 28] = [
-        Self::AcknowledgedUpdatesCount,
-        Self::UpdatesCountOnce,
+        Self::AcknowledgedUpdatesSurvive,
+        Self::UpdatesApplyOnce,
         Self::DecisionsAgree,
         Self::LogsArePrefixes,
         Self::DecisionsAreValid,
-        Self::QuorumsAreWhole,
-        Self::VotesAreNotTakenBack,
-        Self::DecisionsGoOn,
+        Self::QuorumsAreValid,
+        Self::NoEquivocation,
+        Self::ConsensusIsLive,
         Self::ReplicasAreEqual,
-        Self::SolutionsAreRight,
+        Self::SolutionsAreCorrect,
         Self::ResidualsAreTrue,
         Self::StatesAreNotStale,
-        Self::LiarsCertifyNothing,
+        Self::NoFalseCertificates,
         Self::SessionsHaveOneOwner,
-        Self::ClocksDecideNothing,
+        Self::ClockSkewIsSafe,
         Self::FramesAreNumbered,
         Self::MemoryIsBounded,
-        Self::NothingIsLeftBehind,
+        Self::NoLeaks,
         Self::RequestsAreAnswered,
-        Self::DriftIsFound,
+        Self::DriftIsDetected,
         Self::ClientsAreServed,
-        Self::LatenciesAreKept,
-        Self::WorldsRepeat,
+        Self::LatencyIsBounded,
+        Self::RunsAreDeterministic,
         Self::MinoritiesAreSilent,
-        Self::StreamsGoOn,
+        Self::StreamsContinue,
         Self::RequestsTakeOneHop,
         Self::FalseReportsAreMasked,
         Self::ExpectationsAreMet,
@@ -71,31 +71,31 @@ impl Invariant {
     /// Its name in reports and scenarios.
     pub fn code(self) -> &'static str {
         match self {
-            Self::AcknowledgedUpdatesCount => "acknowledged-updates-count",
-            Self::UpdatesCountOnce => "updates-count-once",
+            Self::AcknowledgedUpdatesSurvive => "acknowledged-updates-survive",
+            Self::UpdatesApplyOnce => "updates-apply-once",
             Self::DecisionsAgree => "decisions-agree",
             Self::LogsArePrefixes => "logs-are-prefixes",
             Self::DecisionsAreValid => "decisions-are-valid",
-            Self::QuorumsAreWhole => "quorums-are-whole",
-            Self::VotesAreNotTakenBack => "votes-are-not-taken-back",
-            Self::DecisionsGoOn => "decisions-go-on",
+            Self::QuorumsAreValid => "quorums-are-valid",
+            Self::NoEquivocation => "no-equivocation",
+            Self::ConsensusIsLive => "consensus-is-live",
             Self::ReplicasAreEqual => "replicas-are-equal",
-            Self::SolutionsAreRight => "solutions-are-right",
+            Self::SolutionsAreCorrect => "solutions-are-correct",
             Self::ResidualsAreTrue => "residuals-are-true",
             Self::StatesAreNotStale => "states-are-not-stale",
-            Self::LiarsCertifyNothing => "liars-certify-nothing",
+            Self::NoFalseCertificates => "no-false-certificates",
             Self::SessionsHaveOneOwner => "sessions-have-one-owner",
-            Self::ClocksDecideNothing => "clocks-decide-nothing",
+            Self::ClockSkewIsSafe => "clock-skew-is-safe",
             Self::FramesAreNumbered => "frames-are-numbered",
             Self::MemoryIsBounded => "memory-is-bounded",
-            Self::NothingIsLeftBehind => "nothing-is-left-behind",
+            Self::NoLeaks => "no-leaks",
             Self::RequestsAreAnswered => "requests-are-answered",
-            Self::DriftIsFound => "drift-is-found",
+            Self::DriftIsDetected => "drift-is-detected",
             Self::ClientsAreServed => "clients-are-served",
-            Self::LatenciesAreKept => "latencies-are-kept",
-            Self::WorldsRepeat => "worlds-repeat",
+            Self::LatencyIsBounded => "latency-is-bounded",
+            Self::RunsAreDeterministic => "runs-are-deterministic",
             Self::MinoritiesAreSilent => "minorities-are-silent",
-            Self::StreamsGoOn => "streams-go-on",
+            Self::StreamsContinue => "streams-continue",
             Self::RequestsTakeOneHop => "requests-take-one-hop",
             Self::FalseReportsAreMasked => "false-reports-are-masked",
             Self::ExpectationsAreMet => "expectations-are-met",
@@ -103,12 +103,12 @@ impl Invariant {
     }
 
     /// What holds.
-    pub fn sentence(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
-            Self::AcknowledgedUpdatesCount => {
+            Self::AcknowledgedUpdatesSurvive => {
                 "An update that was acknowledged as kept is in every later state, whatever ends."
             }
-            Self::UpdatesCountOnce => {
+            Self::UpdatesApplyOnce => {
                 "No update counts twice, however often it is sent, replayed or taken over."
             }
             Self::DecisionsAgree => "No two honest nodes decide differently about the same height.",
@@ -116,19 +116,19 @@ impl Invariant {
             Self::DecisionsAreValid => {
                 "What is decided was proposed by a node, and its payload is held by enough honest ones."
             }
-            Self::QuorumsAreWhole => {
+            Self::QuorumsAreValid => {
                 "More than two thirds of the validators have signed the statement of a certificate, each once."
             }
-            Self::VotesAreNotTakenBack => {
+            Self::NoEquivocation => {
                 "An honest node never signs two votes for one height, round and step, also across a restart."
             }
-            Self::DecisionsGoOn => {
+            Self::ConsensusIsLive => {
                 "When faults have ended and enough honest nodes are connected, all of them decide again."
             }
             Self::ReplicasAreEqual => {
                 "The witnesses of an honest owner hold the system that was sent and changed, to the bit."
             }
-            Self::SolutionsAreRight => {
+            Self::SolutionsAreCorrect => {
                 "At rest x is the solution of the system that was sent and changed, within what its bound says."
             }
             Self::ResidualsAreTrue => {
@@ -137,38 +137,38 @@ impl Invariant {
             Self::StatesAreNotStale => {
                 "No state is announced as solved that lacks an update which was acknowledged before it."
             }
-            Self::LiarsCertifyNothing => {
+            Self::NoFalseCertificates => {
                 "Liars get no false claim and no second system certified, and no honest node blamed; \
                  a session at rest gets a certificate unless its owner still lies."
             }
             Self::SessionsHaveOneOwner => {
                 "No two nodes hold a valid token for one session, and a stale one writes nothing."
             }
-            Self::ClocksDecideNothing => "That holds whatever the clocks of the nodes say.",
+            Self::ClockSkewIsSafe => "That holds whatever the clocks of the nodes say.",
             Self::FramesAreNumbered => {
                 "A listener gets every frame once and in order, or is told what replaces it."
             }
             Self::MemoryIsBounded => "What a node holds stays within its limits.",
-            Self::NothingIsLeftBehind => {
-                "When all sessions are gone, nothing of them is held or kept."
-            }
+            Self::NoLeaks => "When all sessions are gone, nothing of them is held or kept.",
             Self::RequestsAreAnswered => {
                 "A request is carried out, refused or cut off with its connection; none vanishes."
             }
-            Self::DriftIsFound => {
+            Self::DriftIsDetected => {
                 "A state that goes astray is noticed, and a true one is not suspected."
             }
             Self::ClientsAreServed => {
                 "When faults have ended, every client comes to its end within the time limit."
             }
-            Self::LatenciesAreKept => {
+            Self::LatencyIsBounded => {
                 "Without faults, updates and states come within the times that are promised."
             }
-            Self::WorldsRepeat => "The same scenario and seed give the same trace, to the byte.",
+            Self::RunsAreDeterministic => {
+                "The same scenario and seed give the same trace, to the byte."
+            }
             Self::MinoritiesAreSilent => {
                 "Nodes that are cut off from the majority acknowledge and certify nothing, and say so."
             }
-            Self::StreamsGoOn => {
+            Self::StreamsContinue => {
                 "A stream goes on as long as its session and the listener's own node do."
             }
             Self::RequestsTakeOneHop => "What was relayed is never relayed again.",
@@ -195,10 +195,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_has_a_name_and_a_sentence_of_its_own() {
+    fn codes_and_descriptions_are_unique() {
         let codes: BTreeSet<&str> = Invariant::ALL.into_iter().map(Invariant::code).collect();
-        let said: BTreeSet<&str> = Invariant::ALL.into_iter().map(Invariant::sentence).collect();
-        assert_eq!((codes.len(), said.len()), (Invariant::ALL.len(), Invariant::ALL.len()));
-        assert!(said.iter().all(|sentence| sentence.ends_with('.')));
+        let descriptions: BTreeSet<&str> =
+            Invariant::ALL.into_iter().map(Invariant::description).collect();
+        assert_eq!((codes.len(), descriptions.len()), (Invariant::ALL.len(), Invariant::ALL.len()));
+        assert!(descriptions.iter().all(|description| description.ends_with('.')));
     }
 }

@@ -2,15 +2,15 @@
 
 pub mod access;
 pub mod admission;
-pub mod announcing;
 pub mod convergence;
-pub mod correcting;
+pub mod correction;
 pub mod cost_merge;
 pub mod durability;
 pub mod epochs;
-pub mod idempotence;
+pub mod idempotency;
 pub mod invariants;
 pub mod ownership;
+pub mod publish_interval;
 pub mod quorum;
 pub mod quota;
 pub mod reports;

@@ -10,88 +10,88 @@ use std::time::Duration;
 
 /// What a node knows of its lease. Times count from any fixed moment of its own clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Tenure {
+pub struct LeaseState {
     lease: Duration,
     /// When the last renewal that succeeded was sent.
-    renewed: Duration,
+    renewed_at: Duration,
     /// Since then the lease has neither run out nor been forgotten.
-    unbroken_since: Duration,
+    held_since: Duration,
     /// Nothing may be called kept before.
-    silent_until: Duration,
+    quarantined_until: Duration,
     /// When the lease expired, if the ownership of this node's sessions has not been confirmed since.
-    doubtful_since: Option<Duration>,
-    has_others: bool,
+    unconfirmed_since: Option<Duration>,
+    has_peers: bool,
     /// There were others at some time.
-    has_known_others: bool,
+    has_seen_peers: bool,
 }
 
-impl Tenure {
+impl LeaseState {
     /// That of a node that has its first lease, and nothing from before.
-    pub fn begin(lease: Duration, now: Duration, has_others: bool) -> Self {
+    pub fn new(lease: Duration, now: Duration, has_peers: bool) -> Self {
         Self {
             lease,
-            renewed: now,
-            unbroken_since: now,
-            silent_until: now,
-            doubtful_since: None,
-            has_others,
-            has_known_others: has_others,
+            renewed_at: now,
+            held_since: now,
+            quarantined_until: now,
+            unconfirmed_since: None,
+            has_peers,
+            has_seen_peers: has_peers,
         }
     }
 
-    /// A renewal that was sent at `sent` has succeeded. `is_anew` says that the store may have forgotten what it had.
+    /// A renewal that was sent at `sent` has succeeded. `store_was_reset` says that the store may have forgotten what it had.
     /// Returns whether it has to be looked at what the store has of this node's sessions.
-    pub fn renew(&mut self, sent: Duration, is_anew: bool, has_others: bool) -> bool {
-        let has_lapsed = self.has_lapsed(sent);
-        if has_lapsed && (self.has_others || has_others) {
-            self.doubtful_since.get_or_insert(self.renewed + self.lease);
+    pub fn renew(&mut self, sent_at: Duration, store_was_reset: bool, has_peers: bool) -> bool {
+        let has_expired = self.has_expired(sent_at);
+        if has_expired && (self.has_peers || has_peers) {
+            self.unconfirmed_since.get_or_insert(self.renewed_at + self.lease);
         }
-        if self.doubtful_since.is_some() && (has_lapsed || is_anew) {
-            self.silent_until = sent + self.lease;
+        if self.unconfirmed_since.is_some() && (has_expired || store_was_reset) {
+            self.quarantined_until = sent_at + self.lease;
         }
-        if has_lapsed || is_anew {
-            self.unbroken_since = sent;
+        if has_expired || store_was_reset {
+            self.held_since = sent_at;
         }
-        (self.renewed, self.has_others) = (sent, has_others);
-        self.has_known_others |= has_others;
-        has_lapsed || is_anew
+        (self.renewed_at, self.has_peers) = (sent_at, has_peers);
+        self.has_seen_peers |= has_peers;
+        has_expired || store_was_reset
     }
 
     /// After the silence, the store has this node's sessions as they should be, or is given them again.
-    pub fn settle(&mut self) {
-        self.doubtful_since = None;
+    pub fn confirm_ownership(&mut self) {
+        self.unconfirmed_since = None;
     }
 
     /// Whether the lease may have run out.
-    pub fn has_lapsed(&self, now: Duration) -> bool {
-        now >= self.renewed + self.lease
+    pub fn has_expired(&self, now: Duration) -> bool {
+        now >= self.renewed_at + self.lease
     }
 
     /// Returns the time since the lease expired, if another node may have taken over this node's sessions. A renewal
-    /// alone does not end that state; [`settle`](Self::settle) does.
-    pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
-        let expiry = self.has_others.then_some(self.renewed + self.lease);
-        now.checked_sub(self.doubtful_since.or(expiry)?)
+    /// alone does not end that state; [`confirm_ownership`](Self::confirm_ownership) does.
+    pub fn stale_for(&self, now: Duration) -> Option<Duration> {
+        let expiry = self.has_peers.then_some(self.renewed_at + self.lease);
+        now.checked_sub(self.unconfirmed_since.or(expiry)?)
     }
 
     /// How long it has to wait before it calls anything kept.
-    pub fn silence_left(&self, now: Duration) -> Duration {
-        self.silent_until.saturating_sub(now)
+    pub fn quarantine_remaining(&self, now: Duration) -> Duration {
+        self.quarantined_until.saturating_sub(now)
     }
 
     /// Whether it may take up sessions whose owners have no lease.
-    pub fn may_take_over(&self, now: Duration) -> bool {
-        !self.has_lapsed(now) && now >= self.unbroken_since + self.lease
+    pub fn can_take_over(&self, now: Duration) -> bool {
+        !self.has_expired(now) && now >= self.held_since + self.lease
     }
 
     /// Whether a session of which the store has nothing may be said not to be there.
-    pub fn may_deny(&self, now: Duration) -> bool {
-        !self.has_known_others || self.may_take_over(now)
+    pub fn can_report_missing(&self, now: Duration) -> bool {
+        !self.has_seen_peers || self.can_take_over(now)
     }
 
     /// Whether other nodes were there at the last renewal.
-    pub fn has_others(&self) -> bool {
-        self.has_others
+    pub fn has_peers(&self) -> bool {
+        self.has_peers
     }
 }
 
@@ -106,29 +106,29 @@ mod tests {
     }
 
     #[test]
-    fn who_has_held_its_lease_for_its_length_may_take_over() {
-        let mut tenure = Tenure::begin(LEASE, at(10), true);
-        assert!(!tenure.may_take_over(at(10)) && tenure.silence_left(at(10)).is_zero());
-        assert!((11..=13).all(|now| !tenure.renew(at(now), false, true)));
-        assert!(!tenure.may_take_over(at(12)) && tenure.may_take_over(at(13)));
+    fn takeover_requires_holding_the_lease_for_a_full_period() {
+        let mut state = LeaseState::new(LEASE, at(10), true);
+        assert!(!state.can_take_over(at(10)) && state.quarantine_remaining(at(10)).is_zero());
+        assert!((11..=13).all(|now| !state.renew(at(now), false, true)));
+        assert!(!state.can_take_over(at(12)) && state.can_take_over(at(13)));
         // The store was away for a moment, or has forgotten the lease.
-        assert!(tenure.renew(at(14), true, true));
-        assert!(!tenure.may_take_over(at(16)) && tenure.silence_left(at(14)).is_zero());
+        assert!(state.renew(at(14), true, true));
+        assert!(!state.can_take_over(at(16)) && state.quarantine_remaining(at(14)).is_zero());
     }
 
     #[test]
-    fn who_has_slept_too_long_is_silent_first_unless_it_was_alone() {
-        for (had_others, has_others) in [(true, false), (false, true), (false, false)] {
-            let mut tenure = Tenure::begin(LEASE, at(0), had_others);
-            assert_eq!(tenure.outdated_for(at(2)), None);
-            assert_eq!(tenure.outdated_for(at(8)), had_others.then_some(at(5)));
-            assert!(!tenure.may_take_over(at(8)));
-            assert!(tenure.renew(at(8), false, has_others));
-            let silence = if had_others || has_others { LEASE } else { Duration::ZERO };
-            assert_eq!(tenure.silence_left(at(8)), silence);
-            assert_eq!(tenure.outdated_for(at(9)), (had_others || has_others).then_some(at(6)));
-            tenure.settle();
-            assert_eq!(tenure.outdated_for(at(9)), None);
+    fn expired_lease_quarantines_the_node_unless_it_has_no_peers() {
+        for (had_peers, has_peers) in [(true, false), (false, true), (false, false)] {
+            let mut state = LeaseState::new(LEASE, at(0), had_peers);
+            assert_eq!(state.stale_for(at(2)), None);
+            assert_eq!(state.stale_for(at(8)), had_peers.then_some(at(5)));
+            assert!(!state.can_take_over(at(8)));
+            assert!(state.renew(at(8), false, has_peers));
+            let quarantine = if had_peers || has_peers { LEASE } else { Duration::ZERO };
+            assert_eq!(state.quarantine_remaining(at(8)), quarantine);
+            assert_eq!(state.stale_for(at(9)), (had_peers || has_peers).then_some(at(6)));
+            state.confirm_ownership();
+            assert_eq!(state.stale_for(at(9)), None);
         }
     }
 }

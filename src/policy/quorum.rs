@@ -4,7 +4,7 @@
 /// of them.
 ///
 /// Source: Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI 1999.
-pub fn quorum_of(validators: usize) -> usize {
+pub fn quorum_size(validators: usize) -> usize {
     2 * validators / 3 + 1
 }
 
@@ -13,11 +13,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn liars_can_neither_block_a_quorum_nor_be_all_that_two_quorums_share() {
+    fn honest_nodes_form_a_quorum_and_quorums_share_an_honest_node() {
         for validators in 1..=100 {
-            let (quorum, liars) = (quorum_of(validators), (validators - 1) / 3);
-            assert!(quorum <= validators - liars);
-            assert!(2 * quorum - validators > liars);
+            let (quorum, byzantine) = (quorum_size(validators), (validators - 1) / 3);
+            assert!(quorum <= validators - byzantine);
+            assert!(2 * quorum - validators > byzantine);
         }
     }
 }

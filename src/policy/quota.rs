@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::policy::access::Tenant;
 
 /// Whose requests and streams are remembered at most; beyond that some of them begin anew.
-const SUBJECTS_MAX: usize = 1 << 16;
+const MAX_SUBJECTS: usize = 1 << 16;
 
 /// So many requests in each window, at least one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct Quota {
 impl Quota {
     /// How long it takes until a quota that is full at `full_at` is full again after one more request now. That request
     /// is one too many where it takes longer than the window.
-    pub fn after_one(self, full_at: Duration, now: Duration) -> Duration {
+    pub fn refill_time_after_request(self, full_at: Duration, now: Duration) -> Duration {
         full_at.saturating_sub(now) + self.window / self.requests.max(1)
     }
 }
@@ -67,24 +67,24 @@ pub enum Subject {
     User(Tenant, Arc<str>),
     Address(IpAddr),
     /// Whoever asks from an address and is not let in.
-    Stranger(IpAddr),
+    Unauthenticated(IpAddr),
     All,
 }
 
 impl Subject {
     /// An address of IPv6 stands for its network of 64 bits, which one client has to itself.
-    pub fn of_address(address: IpAddr) -> Self {
-        const NETWORK: u128 = !(u64::MAX as u128);
+    pub fn from_address(address: IpAddr) -> Self {
+        const NETWORK_MASK: u128 = !(u64::MAX as u128);
         Self::Address(match address.to_canonical() {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & NETWORK).into(),
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & NETWORK_MASK).into(),
             address => address,
         })
     }
 
     /// Strangers at this address, which is to be one.
-    pub fn of_stranger(self) -> Self {
+    pub fn into_unauthenticated(self) -> Self {
         match self {
-            Self::Address(address) => Self::Stranger(address),
+            Self::Address(address) => Self::Unauthenticated(address),
             other => other,
         }
     }
@@ -93,7 +93,7 @@ impl Subject {
     pub fn policy(&self) -> &'static str {
         match self {
             Self::User(..) => "user",
-            Self::Address(_) | Self::Stranger(_) => "address",
+            Self::Address(_) | Self::Unauthenticated(_) => "address",
             Self::All => "all",
         }
     }
@@ -102,7 +102,7 @@ impl Subject {
     pub fn stream_policy(&self) -> &'static str {
         match self {
             Self::User(..) => "user-streams",
-            Self::Address(_) | Self::Stranger(_) => "address-streams",
+            Self::Address(_) | Self::Unauthenticated(_) => "address-streams",
             Self::All => "all-streams",
         }
     }
@@ -110,7 +110,7 @@ impl Subject {
 
 /// How somebody stands with his quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct QuotaState {
     pub policy: &'static str,
     pub quota: Quota,
     pub remaining: u32,
@@ -120,96 +120,96 @@ pub struct Standing {
 
 /// What is not there, and when it will be.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Exceeded {
+pub struct QuotaExceeded {
     pub policies: Vec<&'static str>,
     pub retry_after: Duration,
 }
 
 /// Who has asked for how much.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub struct RateLimiter {
     /// When the quota of each is full again.
     full_at: BTreeMap<Subject, Duration>,
     /// Streams that are open.
     streams: BTreeMap<Subject, u32>,
 }
 
-impl Ledger {
+impl RateLimiter {
     /// Counts a request under all of these quotas, or under none of them if one is used up.
     ///
     /// # Errors
     /// The quotas that are used up, and when the last of them lets a request through.
-    pub fn count(
+    pub fn try_acquire(
         &mut self,
         quotas: &[(Subject, Quota)],
         now: Duration,
-    ) -> Result<Vec<Standing>, Exceeded> {
-        let mut exceeded = Exceeded { policies: vec![], retry_after: Duration::ZERO };
-        let mut counted = Vec::with_capacity(quotas.len());
+    ) -> Result<Vec<QuotaState>, QuotaExceeded> {
+        let mut exceeded = QuotaExceeded { policies: vec![], retry_after: Duration::ZERO };
+        let mut refill_times = Vec::with_capacity(quotas.len());
         for (subject, quota) in quotas {
             let full_at = self.full_at.get(subject).copied().unwrap_or_default();
-            let full_after = quota.after_one(full_at, now);
+            let full_after = quota.refill_time_after_request(full_at, now);
             if full_after > quota.window {
                 exceeded.policies.push(subject.policy());
                 exceeded.retry_after = exceeded.retry_after.max(full_after - quota.window);
             }
-            counted.push(full_after);
+            refill_times.push(full_after);
         }
         if !exceeded.policies.is_empty() {
             return Err(exceeded);
         }
-        self.forget_some(now);
-        let standing = quotas.iter().zip(counted).map(|((subject, quota), full_after)| {
+        self.prune(now);
+        let states = quotas.iter().zip(refill_times).map(|((subject, quota), full_after)| {
             self.full_at.insert(subject.clone(), now + full_after);
-            let each = (quota.window / quota.requests.max(1)).max(Duration::from_nanos(1));
-            let left = (quota.window - full_after).as_nanos() / each.as_nanos();
+            let interval = (quota.window / quota.requests.max(1)).max(Duration::from_nanos(1));
+            let left = (quota.window - full_after).as_nanos() / interval.as_nanos();
             let remaining = u32::try_from(left).unwrap_or(u32::MAX).min(quota.requests);
-            Standing { policy: subject.policy(), quota: *quota, remaining, full_after }
+            QuotaState { policy: subject.policy(), quota: *quota, remaining, full_after }
         });
-        Ok(standing.collect())
+        Ok(states.collect())
     }
 
     /// All quotas are full again. Those of before say nothing under other limits.
-    pub fn begin_anew(&mut self) {
+    pub fn reset(&mut self) {
         self.full_at.clear();
     }
 
     /// Makes room where there is none: whose quota is full needs no place, and of the others every second one loses his.
-    fn forget_some(&mut self, now: Duration) {
-        if self.full_at.len() < SUBJECTS_MAX {
+    fn prune(&mut self, now: Duration) {
+        if self.full_at.len() < MAX_SUBJECTS {
             return;
         }
         self.full_at.retain(|_, full_at| *full_at > now);
-        if self.full_at.len() >= SUBJECTS_MAX / 2 {
-            let mut is_kept = false;
+        if self.full_at.len() >= MAX_SUBJECTS / 2 {
+            let mut retain = false;
             self.full_at.retain(|_, _| {
-                is_kept = !is_kept;
-                is_kept
+                retain = !retain;
+                retain
             });
         }
     }
 
     /// Notes one more stream of all of these, which may have so many each, or of none of them if one has as many as he
-    /// may. [`leave`](Self::leave) gives the places back.
+    /// may. [`release_stream`](Self::release_stream) gives the places back.
     ///
     /// # Errors
     /// The policies by which there is no place.
-    pub fn enter(&mut self, places: &[(Subject, u32)]) -> Result<(), Vec<&'static str>> {
+    pub fn acquire_stream(&mut self, limits: &[(Subject, u32)]) -> Result<(), Vec<&'static str>> {
         let open = |subject: &Subject| self.streams.get(subject).copied().unwrap_or(0);
-        let full = places.iter().filter(|(subject, most)| open(subject) >= *most);
+        let full = limits.iter().filter(|(subject, max)| open(subject) >= *max);
         let full: Vec<&'static str> = full.map(|(subject, _)| subject.stream_policy()).collect();
         if !full.is_empty() {
             return Err(full);
         }
-        for (subject, _) in places {
+        for (subject, _) in limits {
             *self.streams.entry(subject.clone()).or_default() += 1;
         }
         Ok(())
     }
 
     /// A stream has ended that had entered with these.
-    pub fn leave(&mut self, places: &[(Subject, u32)]) {
-        for (subject, _) in places {
+    pub fn release_stream(&mut self, limits: &[(Subject, u32)]) {
+        for (subject, _) in limits {
             if let Some(open) = self.streams.get_mut(subject) {
                 *open -= 1;
                 if *open == 0 {
@@ -235,67 +235,67 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_is_full_at_first_and_comes_back_bit_by_bit() {
-        let (mut ledger, asked) = (Ledger::default(), [(user("a"), quota(100, 300))]);
+    fn quota_starts_full_and_refills_gradually() {
+        let (mut limiter, quotas) = (RateLimiter::default(), [(user("a"), quota(100, 300))]);
         let start = Duration::from_secs(7);
         for left in (0..100).rev() {
-            let standing = ledger.count(&asked, start).unwrap();
-            assert_eq!(standing[0].remaining, left);
+            let states = limiter.try_acquire(&quotas, start).unwrap();
+            assert_eq!(states[0].remaining, left);
         }
-        let exceeded = ledger.count(&asked, start).unwrap_err();
+        let exceeded = limiter.try_acquire(&quotas, start).unwrap_err();
         assert_eq!(exceeded.policies, ["user"]);
         assert_eq!(exceeded.retry_after, Duration::from_secs(3));
-        assert!(ledger.count(&asked, start + Duration::from_millis(2_999)).is_err());
-        assert!(ledger.count(&asked, start + exceeded.retry_after).is_ok());
-        assert!(ledger.count(&[(user("b"), quota(100, 300))], start).is_ok());
+        assert!(limiter.try_acquire(&quotas, start + Duration::from_millis(2_999)).is_err());
+        assert!(limiter.try_acquire(&quotas, start + exceeded.retry_after).is_ok());
+        assert!(limiter.try_acquire(&[(user("b"), quota(100, 300))], start).is_ok());
     }
 
     #[test]
-    fn the_strictest_decides_and_what_is_refused_counts_nowhere() {
-        let mut ledger = Ledger::default();
-        let address = Subject::of_address("10.0.0.7".parse().unwrap());
+    fn strictest_quota_applies_and_rejected_requests_are_not_charged() {
+        let mut limiter = RateLimiter::default();
+        let address = Subject::from_address("10.0.0.7".parse().unwrap());
         let both = [(user("a"), quota(1_000, 3_600)), (address, quota(2, 10))];
         let now = Duration::ZERO;
-        assert!(ledger.count(&both, now).is_ok() && ledger.count(&both, now).is_ok());
+        assert!(limiter.try_acquire(&both, now).is_ok() && limiter.try_acquire(&both, now).is_ok());
         for _ in 0..50 {
-            assert_eq!(ledger.count(&both, now).unwrap_err().policies, ["address"]);
+            assert_eq!(limiter.try_acquire(&both, now).unwrap_err().policies, ["address"]);
         }
-        assert_eq!(ledger.count(&both[..1], now).unwrap()[0].remaining, 997);
+        assert_eq!(limiter.try_acquire(&both[..1], now).unwrap()[0].remaining, 997);
     }
 
     #[test]
-    fn places_for_streams_come_back() {
-        let mut ledger = Ledger::default();
-        let places = [(user("a"), 2), (Subject::All, 3)];
-        assert!(ledger.enter(&places).is_ok() && ledger.enter(&places).is_ok());
-        assert_eq!(ledger.enter(&places), Err(vec!["user-streams"]));
+    fn stream_slots_are_released() {
+        let mut limiter = RateLimiter::default();
+        let limits = [(user("a"), 2), (Subject::All, 3)];
+        assert!(limiter.acquire_stream(&limits).is_ok() && limiter.acquire_stream(&limits).is_ok());
+        assert_eq!(limiter.acquire_stream(&limits), Err(vec!["user-streams"]));
         let other = [(user("b"), 2), (Subject::All, 3)];
-        assert!(ledger.enter(&other).is_ok());
-        assert_eq!(ledger.enter(&places), Err(vec!["user-streams", "all-streams"]));
-        ledger.leave(&places);
-        assert!(ledger.enter(&other).is_ok());
-        for places in [&places, &other, &other] {
-            ledger.leave(places);
+        assert!(limiter.acquire_stream(&other).is_ok());
+        assert_eq!(limiter.acquire_stream(&limits), Err(vec!["user-streams", "all-streams"]));
+        limiter.release_stream(&limits);
+        assert!(limiter.acquire_stream(&other).is_ok());
+        for limits in [&limits, &other, &other] {
+            limiter.release_stream(limits);
         }
-        assert!(ledger.streams.is_empty());
+        assert!(limiter.streams.is_empty());
     }
 
     #[test]
-    fn a_network_of_ipv6_is_one_client_and_a_mapped_address_is_itself() {
-        let of = |address: &str| Subject::of_address(address.parse().unwrap());
-        assert_eq!(of("2001:db8:1:2::1"), of("2001:db8:1:2:ffff::9"));
-        assert_ne!(of("2001:db8:1:2::1"), of("2001:db8:1:3::1"));
-        assert_eq!(of("::ffff:10.0.0.7"), of("10.0.0.7"));
-        assert_ne!(of("10.0.0.7"), of("10.0.0.8"));
+    fn ipv6_is_keyed_by_prefix_and_mapped_addresses_by_ipv4() {
+        let subject = |address: &str| Subject::from_address(address.parse().unwrap());
+        assert_eq!(subject("2001:db8:1:2::1"), subject("2001:db8:1:2:ffff::9"));
+        assert_ne!(subject("2001:db8:1:2::1"), subject("2001:db8:1:3::1"));
+        assert_eq!(subject("::ffff:10.0.0.7"), subject("10.0.0.7"));
+        assert_ne!(subject("10.0.0.7"), subject("10.0.0.8"));
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
-        let mut ledger = Ledger::default();
-        for address in 0..3 * SUBJECTS_MAX as u32 {
+    fn tracked_subjects_are_bounded() {
+        let mut limiter = RateLimiter::default();
+        for address in 0..3 * MAX_SUBJECTS as u32 {
             let subject = Subject::Address(core::net::Ipv4Addr::from_bits(address).into());
-            ledger.count(&[(subject, quota(100, 300))], Duration::ZERO).unwrap();
-            assert!(ledger.full_at.len() <= SUBJECTS_MAX);
+            limiter.try_acquire(&[(subject, quota(100, 300))], Duration::ZERO).unwrap();
+            assert!(limiter.full_at.len() <= MAX_SUBJECTS);
         }
     }
 
@@ -305,18 +305,18 @@ mod tests {
         fn no_window_has_more_than_twice_the_quota(
             pauses in prop::collection::vec(0_u64..400, 1..400), requests in 1_u32..20,
         ) {
-            let (mut ledger, mut now, mut served) = (Ledger::default(), Duration::ZERO, vec![]);
-            let asked = [(user("a"), quota(requests, 2))];
+            let (mut limiter, mut now, mut served) = (RateLimiter::default(), Duration::ZERO, vec![]);
+            let quotas = [(user("a"), quota(requests, 2))];
             for pause in pauses {
                 now += Duration::from_millis(pause);
-                match ledger.count(&asked, now) {
+                match limiter.try_acquire(&quotas, now) {
                     Ok(_) => served.push(now),
                     Err(exceeded) => {
-                        let mut patient = now + exceeded.retry_after;
-                        patient += Duration::from_nanos(1);
-                        prop_assert!(ledger.count(&asked, patient).is_ok());
-                        (now, served) = (patient, vec![]);
-                        ledger = Ledger::default();
+                        let mut retry_at = now + exceeded.retry_after;
+                        retry_at += Duration::from_nanos(1);
+                        prop_assert!(limiter.try_acquire(&quotas, retry_at).is_ok());
+                        (now, served) = (retry_at, vec![]);
+                        limiter = RateLimiter::default();
                     }
                 }
                 let window = served.iter().filter(|at| now - **at < Duration::from_secs(2));

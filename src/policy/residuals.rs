@@ -7,19 +7,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// States that are remembered.
-pub const HISTORY: usize = 1_000;
+pub const HISTORY_LEN: usize = 1_000;
 
 /// States that a trend is read from, at most.
-const WINDOW: usize = 50;
+const TREND_WINDOW: usize = 50;
 
 /// A norm that changes by less than this part over the window stays where it is.
-const FLAT: f64 = 0.01;
+const FLAT_THRESHOLD: f64 = 0.01;
 
 /// Weight of the newest norm in the smoothed one.
 const EWMA_WEIGHT: f64 = 0.1;
 
 /// The smoothed norm may be so much above its baseline, in parts of that.
-pub const DRIFT_MIN: f64 = 0.1;
+pub const MIN_DRIFT: f64 = 0.1;
 
 /// A state as it was announced.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub struct Observation {
 /// Where the norm goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Course {
+pub enum TrendDirection {
     Falling,
     Flat,
     Rising,
@@ -41,20 +41,20 @@ pub enum Course {
 /// What the latest states have in common.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Trend {
-    pub course: Course,
+    pub direction: TrendDirection,
     /// The factor by which the norm changes from one state to the next, fitted to all of them.
     pub factor: f64,
     /// States that it is read from.
     pub states: usize,
 }
 
-/// The norms of the last [`HISTORY`] states.
+/// The norms of the last [`HISTORY_LEN`] states.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ResidualHistory(VecDeque<Observation>);
 
 impl ResidualHistory {
     pub fn push(&mut self, observation: Observation) {
-        if self.0.len() == HISTORY {
+        if self.0.len() == HISTORY_LEN {
             self.0.pop_front();
         }
         self.0.push_back(observation);
@@ -69,39 +69,39 @@ impl ResidualHistory {
     /// that a small residual is judged as a large one. None before the third state, and for norms that
     /// have none.
     pub fn trend(&self) -> Option<Trend> {
-        let states = self.0.len().min(WINDOW);
+        let states = self.0.len().min(TREND_WINDOW);
         if states < 3 {
             return None;
         }
-        let mean_at = (states - 1) as f64 / 2.0;
+        let mean_index = (states - 1) as f64 / 2.0;
         let logs = || self.0.iter().rev().take(states).rev().map(|it| it.residual_norm.ln());
         let mean: f64 = logs().sum::<f64>() / states as f64;
-        let (mut along, mut square) = (0.0, 0.0);
-        for (at, log) in logs().enumerate() {
-            let from_middle = at as f64 - mean_at;
-            along += from_middle * (log - mean);
-            square += from_middle * from_middle;
+        let (mut covariance, mut variance) = (0.0, 0.0);
+        for (index, log) in logs().enumerate() {
+            let offset = index as f64 - mean_index;
+            covariance += offset * (log - mean);
+            variance += offset * offset;
         }
-        let slope = along / square;
+        let slope = covariance / variance;
         let over_window = slope * (states - 1) as f64;
-        let course = match () {
+        let direction = match () {
             () if !slope.is_finite() => return None,
-            () if over_window < (1.0 - FLAT).ln() => Course::Falling,
-            () if over_window > (1.0 + FLAT).ln() => Course::Rising,
-            () => Course::Flat,
+            () if over_window < (1.0 - FLAT_THRESHOLD).ln() => TrendDirection::Falling,
+            () if over_window > (1.0 + FLAT_THRESHOLD).ln() => TrendDirection::Rising,
+            () => TrendDirection::Flat,
         };
-        Some(Trend { course, factor: slope.exp(), states })
+        Some(Trend { direction, factor: slope.exp(), states })
     }
 }
 
 /// The smoothed norm of one run of a method, beside the lowest it has come to.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct DriftWatch {
+pub struct DriftMonitor {
     /// Smoothed norm and baseline, once there was a state.
     level: Option<(f64, f64)>,
 }
 
-impl DriftWatch {
+impl DriftMonitor {
     /// Takes in the norm of a state; how far the smoothed norm is above its baseline, in parts of that.
     /// Both start at the first norm, and the baseline follows the smoothed norm down: a norm that falls
     /// is no drift.
@@ -130,51 +130,51 @@ mod tests {
         history
     }
 
-    fn check(norms: impl IntoIterator<Item = f64>, course: Course, factor: f64) {
+    fn check(norms: impl IntoIterator<Item = f64>, direction: TrendDirection, factor: f64) {
         let trend = history(norms).trend().unwrap();
-        assert_eq!(trend.course, course);
+        assert_eq!(trend.direction, direction);
         assert!((trend.factor - factor).abs() < 1e-9, "{trend:?}");
     }
 
     #[test]
-    fn a_trend_is_relative_to_the_norm() {
+    fn trend_is_scale_invariant() {
         for size in [1e-300, 1e-9, 1.0, 1e200] {
-            check((0..80).map(|k| size * 0.9_f64.powi(k)), Course::Falling, 0.9);
-            check((0..80).map(|k| size * 1.1_f64.powi(k)), Course::Rising, 1.1);
-            check((0..80).map(|_| size), Course::Flat, 1.0);
+            check((0..80).map(|k| size * 0.9_f64.powi(k)), TrendDirection::Falling, 0.9);
+            check((0..80).map(|k| size * 1.1_f64.powi(k)), TrendDirection::Rising, 1.1);
+            check((0..80).map(|_| size), TrendDirection::Flat, 1.0);
         }
         // What was before the window no longer counts.
-        let turned = (0..200).map(|k| 0.5_f64.powi(k)).chain((0..50).map(|k| 1.5_f64.powi(k)));
-        check(turned, Course::Rising, 1.5);
+        let reversed = (0..200).map(|k| 0.5_f64.powi(k)).chain((0..50).map(|k| 1.5_f64.powi(k)));
+        check(reversed, TrendDirection::Rising, 1.5);
     }
 
     #[test]
-    fn what_has_no_trend_is_given_none() {
+    fn short_or_degenerate_history_has_no_trend() {
         assert_eq!(history([1.0, 0.5]).trend(), None);
         assert_eq!(history([1.0, f64::NAN, 0.5, 0.2]).trend(), None);
         assert_eq!(history([1.0, 0.0, 0.0]).trend(), None);
     }
 
     #[test]
-    fn only_the_last_thousand_states_are_kept() {
+    fn history_is_bounded() {
         let history = history((0..2_500).map(f64::from));
-        assert_eq!(history.iter().count(), HISTORY);
+        assert_eq!(history.iter().count(), HISTORY_LEN);
         assert_eq!(history.iter().next().unwrap().iteration, 1_500);
     }
 
     fn drifts(norms: impl IntoIterator<Item = f64>) -> Vec<f64> {
-        let mut watch = DriftWatch::default();
-        norms.into_iter().map(|norm| watch.observe(norm)).collect()
+        let mut monitor = DriftMonitor::default();
+        norms.into_iter().map(|norm| monitor.observe(norm)).collect()
     }
 
     #[test]
-    fn what_falls_or_stays_does_not_drift() {
+    fn falling_or_flat_norm_has_no_drift() {
         assert!(drifts((0..300).map(|k| 0.97_f64.powi(k))).iter().all(|drift| *drift == 0.0));
         assert!(drifts([7e-9; 300]).iter().all(|drift| *drift < 1e-12));
     }
 
     #[test]
-    fn the_smoothed_norm_leaves_its_baseline_by_the_weights_of_what_came() {
+    fn drift_follows_the_ewma_weights() {
         // 10 % over the baseline after the norm has doubled once, 19 % after twice as long.
         let found = drifts([1.0, 1.0, 2.0, 2.0, 2.0]);
         let expected = [0.0, 0.0, 0.1, 0.19, 0.271];

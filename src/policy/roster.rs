@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::PublicKey;
 
 /// Most agents of a tenant, or of a list.
-pub const ROSTER_MAX: usize = 1_024;
+pub const MAX_ROSTER_SIZE: usize = 1_024;
 
 /// Keys by the names of their agents.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,15 +23,15 @@ pub enum RosterChange {
 
 /// Why an agent cannot join or leave.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RosterRefusal {
+pub enum RosterError {
     #[error("another key has this name")]
     NameTaken,
     #[error("this key has the name `{0}`")]
     KeyTaken(String),
-    #[error("there are {ROSTER_MAX} agents already")]
+    #[error("there are {MAX_ROSTER_SIZE} agents already")]
     Full,
     #[error("the agents of this server are those of its list")]
-    Fixed,
+    ReadOnly,
 }
 
 impl Roster {
@@ -39,12 +39,12 @@ impl Roster {
     ///
     /// # Errors
     /// Another agent has its name or its key, or there is no room.
-    pub fn admit(&self, name: &str, key: PublicKey) -> Result<(), RosterRefusal> {
-        match (self.0.get(name), self.0.iter().find(|(_, held)| **held == key)) {
-            (Some(held), _) if *held == key => Ok(()),
-            (Some(_), _) => Err(RosterRefusal::NameTaken),
-            (None, Some((other, _))) => Err(RosterRefusal::KeyTaken(other.clone())),
-            (None, None) if self.0.len() >= ROSTER_MAX => Err(RosterRefusal::Full),
+    pub fn admit(&self, name: &str, key: PublicKey) -> Result<(), RosterError> {
+        match (self.0.get(name), self.0.iter().find(|(_, existing)| **existing == key)) {
+            (Some(existing), _) if *existing == key => Ok(()),
+            (Some(_), _) => Err(RosterError::NameTaken),
+            (None, Some((other, _))) => Err(RosterError::KeyTaken(other.clone())),
+            (None, None) if self.0.len() >= MAX_ROSTER_SIZE => Err(RosterError::Full),
             (None, None) => Ok(()),
         }
     }
@@ -62,12 +62,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_roster_admits_its_members_and_has_room_when_one_leaves() {
+    fn full_roster_admits_only_members_until_one_leaves() {
         let key = |name: &str| PublicKey(blake3::hash(name.as_bytes()).into());
-        let mut roster =
-            Roster((0..ROSTER_MAX).map(|at| (at.to_string(), key(&at.to_string()))).collect());
+        let mut roster = Roster(
+            (0..MAX_ROSTER_SIZE)
+                .map(|index| (index.to_string(), key(&index.to_string())))
+                .collect(),
+        );
         assert_eq!(roster.admit("7", key("7")), Ok(()));
-        assert_eq!(roster.admit("new", key("new")), Err(RosterRefusal::Full));
+        assert_eq!(roster.admit("new", key("new")), Err(RosterError::Full));
         roster.apply(RosterChange::Remove("7".into()));
         assert_eq!(roster.admit("new", key("new")), Ok(()));
     }

@@ -6,17 +6,17 @@
 
 mod schedule;
 
-pub use schedule::{Allowance, INTERVAL, PACES, Schedule, is_worth_all};
+pub use schedule::{CheckBudget, DEFAULT_INTERVAL, JITTER_RANGE, Schedule, can_afford_full_check};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{Probed, row_limit};
+use weir_solver::advanced::{RowProbe, row_limit};
 
 /// Rows of one probe, at most.
 pub const PROBE_ROWS: usize = 100;
 
 /// Probes of a check that nobody has asked for otherwise, and the most that may be asked for.
-pub const PROBES: usize = 10;
-pub const PROBES_MAX: usize = 100;
+pub const DEFAULT_PROBES: usize = 10;
+pub const MAX_PROBES: usize = 100;
 
 /// With so much confidence a statement about rows that were not looked at is made.
 pub const CONFIDENCE: f64 = 0.99;
@@ -55,14 +55,14 @@ pub struct Verdict {
     pub residual_norm_estimated: f64,
     /// What rounding of the look itself may have added to that.
     pub rounding_estimated: f64,
-    pub faults: Faults,
-    pub reach: Reach,
+    pub faults: RowFaults,
+    pub coverage: Coverage,
 }
 
 /// Rows that are not as they should be, by what is wrong with them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RowFaults")]
-pub struct Faults {
+pub struct RowFaults {
     /// Their residual is beyond what their own scale allows, or what all rows together may come to.
     pub over_tolerance: usize,
     /// The residual that is kept is not theirs: `x` was altered, or the keeping is at fault.
@@ -75,7 +75,7 @@ pub struct Faults {
 
 /// How far a look at some of the rows reaches: what it would have met, with which probability.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Reach {
+pub struct Coverage {
     /// n, and the distinct rows looked at.
     order: usize,
     rows: usize,
@@ -84,37 +84,41 @@ pub struct Reach {
 impl Verdict {
     /// Judges a state by rows of it, in probes; a row may be in several, is looked at once and counts once.
     /// Rows are looked at in ascending order. O(k log k) for k rows drawn, and a look at each.
-    pub fn of(claim: &Claim, probes: &[Vec<u32>], look: impl Fn(usize) -> Probed) -> Self {
-        let drawn = probes.iter().enumerate().flat_map(|(probe, rows)| {
+    pub fn from_probes(
+        claim: &Claim,
+        probes: &[Vec<u32>],
+        probe_row: impl Fn(usize) -> RowProbe,
+    ) -> Self {
+        let samples = probes.iter().enumerate().flat_map(|(probe, rows)| {
             rows.iter().map(move |row| (u64::from(*row) << 32) | probe as u64)
         });
-        let mut drawn: Vec<u64> = drawn.collect();
-        drawn.sort_unstable();
+        let mut samples: Vec<u64> = samples.collect();
+        samples.sort_unstable();
         let mut components = vec![0.0; probes.len()];
-        let rows = drawn.chunk_by(|one, next| one >> 32 == next >> 32).map(|same| {
-            let probed = look((same[0] >> 32) as usize);
-            for draw in same {
-                let component = &mut components[*draw as u32 as usize];
-                *component = larger(*component, probed.residual);
+        let rows = samples.chunk_by(|one, next| one >> 32 == next >> 32).map(|same| {
+            let probed = probe_row((same[0] >> 32) as usize);
+            for sample in same {
+                let component = &mut components[*sample as u32 as usize];
+                *component = max_abs(*component, probed.residual);
             }
             probed
         });
-        let verdict = Self::of_rows(claim, rows);
+        let verdict = Self::from_rows(claim, rows);
         Self { components, ..verdict }
     }
 
     /// Judges a state by distinct rows of it, all of one probe. Keeps none of them.
-    pub fn of_rows(claim: &Claim, rows: impl IntoIterator<Item = Probed>) -> Self {
-        let (mut faults, mut count, mut sound) = (Faults::default(), 0, 0);
+    pub fn from_rows(claim: &Claim, rows: impl IntoIterator<Item = RowProbe>) -> Self {
+        let (mut faults, mut count, mut valid) = (RowFaults::default(), 0, 0);
         // Of the squares in parts of the largest, so that none over- or underflows where it counts.
         let (mut squares, mut max) = (0.0, 0.0_f64);
         let mut rounding = 0.0;
         for probed in rows {
             count += 1;
-            rounding += rounding_of(&probed).powi(2);
-            sound += usize::from(faults.note(claim, &probed));
+            rounding += rounding_bound(&probed).powi(2);
+            valid += usize::from(faults.check_row(claim, &probed));
             let before = max;
-            max = larger(max, probed.residual);
+            max = max_abs(max, probed.residual);
             if max > before {
                 squares *= (before / max).powi(2);
             }
@@ -122,45 +126,47 @@ impl Verdict {
                 squares += (probed.residual / max).powi(2);
             }
         }
-        let seen = squares.sqrt() * max;
+        let sampled_norm = squares.sqrt() * max;
         // Not so where a residual is no number.
-        let is_within = seen <= claim.residual_threshold * (1.0 + ROUNDING) + rounding.sqrt();
-        let share = claim.order as f64 / count.max(1) as f64;
+        let is_within =
+            sampled_norm <= claim.residual_threshold * (1.0 + ROUNDING_SLACK) + rounding.sqrt();
+        let scale = claim.order as f64 / count.max(1) as f64;
         Self {
-            verified: claim.is_settled && is_within && sound == count,
-            score: if count == 0 { 1.0 } else { sound as f64 / count as f64 },
+            verified: claim.is_settled && is_within && valid == count,
+            score: if count == 0 { 1.0 } else { valid as f64 / count as f64 },
             rows: count,
             components: vec![max],
-            residual_norm_sampled: seen,
-            residual_norm_estimated: seen * share.sqrt(),
-            rounding_estimated: (rounding * share).sqrt(),
+            residual_norm_sampled: sampled_norm,
+            residual_norm_estimated: sampled_norm * scale.sqrt(),
+            rounding_estimated: (rounding * scale).sqrt(),
             faults,
-            reach: Reach::of(claim.order, count),
+            coverage: Coverage::new(claim.order, count),
         }
     }
 
     /// Whether what was seen asks for a look at everything: a fault, or rows that make a residual above
     /// the tolerance likely.
     pub fn is_suspicious(&self, claim: &Claim) -> bool {
-        let is_faulty = self.faults != Faults::default();
-        let is_likely = self.residual_norm_estimated
-            <= SUSPICIOUS * (claim.residual_threshold + self.rounding_estimated);
-        is_faulty || (claim.is_settled && !is_likely)
+        let is_faulty = self.faults != RowFaults::default();
+        let is_plausible = self.residual_norm_estimated
+            <= SUSPICION_FACTOR * (claim.residual_threshold + self.rounding_estimated);
+        is_faulty || (claim.is_settled && !is_plausible)
     }
 }
 
 /// What a sum of n squares can be rounded by, generously.
-const ROUNDING: f64 = 1e-6;
+const ROUNDING_SLACK: f64 = 1e-6;
 
 /// A residual is estimated from some rows within a small factor, unless few rows hold nearly all of it.
-const SUSPICIOUS: f64 = 4.0;
+const SUSPICION_FACTOR: f64 = 4.0;
 
-impl Faults {
+impl RowFaults {
     /// Notes what is wrong with a row, if anything is. Whether it is sound and within the tolerance, which
     /// only a state that says so of itself is at fault for not being.
-    fn note(&mut self, claim: &Claim, probed: &Probed) -> bool {
-        let of_row = row_limit(probed.norm, probed.rhs, claim.x_max, claim.tolerance);
-        let allowed = claim.residual_threshold.min(of_row) * (1.0 + ROUNDING) + rounding_of(probed);
+    fn check_row(&mut self, claim: &Claim, probed: &RowProbe) -> bool {
+        let row_tolerance = row_limit(probed.norm, probed.rhs, claim.x_max, claim.tolerance);
+        let allowed = claim.residual_threshold.min(row_tolerance) * (1.0 + ROUNDING_SLACK)
+            + rounding_bound(probed);
         // Not so where the residual is no number.
         let is_within = probed.residual.abs() <= allowed;
         let is_over = claim.is_settled && !is_within;
@@ -175,50 +181,50 @@ impl Faults {
     }
 }
 
-impl Reach {
-    pub fn of(order: usize, rows: usize) -> Self {
+impl Coverage {
+    pub fn new(order: usize, rows: usize) -> Self {
         Self { order, rows: rows.min(order) }
     }
 
     /// The probability that at least one of `faulty` faulty rows is among those looked at, which were drawn
     /// without regard to them: `1 − C(n − m, k) / C(n, k)`. O(min(k, m)).
-    pub fn detection(self, faulty: usize) -> f64 {
+    pub fn detection_probability(self, faulty: usize) -> f64 {
         let (n, k, m) = (self.order, self.rows, faulty.min(self.order));
         let (few, many) = (k.min(m), k.max(m));
         if few + many > n {
             return 1.0;
         }
         // C(n − m, k) / C(n, k) is the same with k and m changed over.
-        let missed: f64 = (0..few).map(|j| (-(many as f64) / (n - j) as f64).ln_1p()).sum();
-        -missed.exp_m1()
+        let log_miss: f64 = (0..few).map(|j| (-(many as f64) / (n - j) as f64).ln_1p()).sum();
+        -log_miss.exp_m1()
     }
 
     /// The fewest faulty rows of which one would have been met with [`CONFIDENCE`]; so where none was met,
     /// fewer than this are faulty, with that confidence. None where even all of them would not do, because
     /// no row was looked at. O(log n · min(k, n)).
-    pub fn detectable(self) -> Option<usize> {
+    pub fn min_detectable(self) -> Option<usize> {
         if self.rows == 0 {
             return None;
         }
-        let (mut below, mut at) = (0, self.order);
-        while at - below > 1 {
-            let middle = below + (at - below) / 2;
-            match self.detection(middle) >= CONFIDENCE {
-                true => at = middle,
-                false => below = middle,
+        let (mut low, mut high) = (0, self.order);
+        while high - low > 1 {
+            let middle = low + (high - low) / 2;
+            match self.detection_probability(middle) >= CONFIDENCE {
+                true => high = middle,
+                false => low = middle,
             }
         }
-        Some(at)
+        Some(high)
     }
 }
 
 /// What the very sum that a row was looked at by can be rounded by.
-fn rounding_of(probed: &Probed) -> f64 {
-    (probed.entries as f64 + 2.0) * f64::EPSILON * probed.size
+fn rounding_bound(probed: &RowProbe) -> f64 {
+    (probed.entries as f64 + 2.0) * f64::EPSILON * probed.magnitude
 }
 
 /// A residual that is no number stays one.
-fn larger(max: f64, residual: f64) -> f64 {
+fn max_abs(max: f64, residual: f64) -> f64 {
     if residual.abs() <= max || max.is_nan() { max } else { residual.abs() }
 }
 
@@ -234,100 +240,107 @@ mod tests {
         is_settled: true,
     };
 
-    fn row(row: usize, residual: f64) -> Probed {
-        let (size, rhs, norm, entries) = (1.0, 1.0, 1.0, 5);
-        Probed { row, residual, size, rhs, norm, entries, is_tracked: true, is_intact: true }
+    fn row(row: usize, residual: f64) -> RowProbe {
+        let (magnitude, rhs, norm, entries) = (1.0, 1.0, 1.0, 5);
+        RowProbe { row, residual, magnitude, rhs, norm, entries, is_tracked: true, is_intact: true }
     }
 
     /// What is made of probes that saw this.
-    fn judged(claim: &Claim, probes: &[Vec<Probed>]) -> Verdict {
-        let drawn = probes.iter().map(|probe| probe.iter().map(|seen| seen.row as u32).collect());
-        let look = |row| *probes.iter().flatten().find(|seen| seen.row == row).expect("drawn");
-        Verdict::of(claim, &drawn.collect::<Vec<_>>(), look)
+    fn verify(claim: &Claim, probes: &[Vec<RowProbe>]) -> Verdict {
+        let samples =
+            probes.iter().map(|probe| probe.iter().map(|probed| probed.row as u32).collect());
+        let probe_row =
+            |row| *probes.iter().flatten().find(|probed| probed.row == row).expect("drawn");
+        Verdict::from_probes(claim, &samples.collect::<Vec<_>>(), probe_row)
     }
 
     /// `C(n − m, k) / C(n, k)` term by term, of whole numbers.
-    fn missed(n: u128, m: u128, k: u128) -> f64 {
+    fn miss_probability(n: u128, m: u128, k: u128) -> f64 {
         let choose = |n: u128, k: u128| (0..k).fold(1, |product, j| product * (n - j) / (j + 1));
         if m + k > n { 0.0 } else { choose(n - m, k) as f64 / choose(n, k) as f64 }
     }
 
     #[test]
-    fn the_probability_of_a_detection_is_the_one_of_the_formula() {
+    fn detection_probability_matches_the_hypergeometric_formula() {
         for n in [1, 2, 10, 60] {
             for k in 0..=n.min(20) {
                 for m in 0..=n {
-                    let expected = 1.0 - missed(n as u128, m as u128, k as u128);
-                    let found = Reach::of(n, k).detection(m);
+                    let expected = 1.0 - miss_probability(n as u128, m as u128, k as u128);
+                    let found = Coverage::new(n, k).detection_probability(m);
                     assert!((found - expected).abs() < 1e-12, "{n} {k} {m}: {found} {expected}");
                 }
             }
         }
-        let far = Reach::of(10_000_000, 1_000).detection(100);
-        assert!((far - 9.95e-3).abs() < 1e-4, "{far}");
+        let large = Coverage::new(10_000_000, 1_000).detection_probability(100);
+        assert!((large - 9.95e-3).abs() < 1e-4, "{large}");
     }
 
     #[test]
-    fn what_is_detectable_is_just_detected() {
+    fn min_detectable_is_tight() {
         for (n, k) in [(1, 1), (10, 3), (1_000, 100), (100_000, 1_000), (1_000_000, 10_000)] {
-            let reach = Reach::of(n, k);
-            let least = reach.detectable().unwrap();
-            assert!(reach.detection(least) >= CONFIDENCE || least == n, "{n} {k}");
-            assert!(least == 1 || reach.detection(least - 1) < CONFIDENCE, "{n} {k}");
+            let coverage = Coverage::new(n, k);
+            let min = coverage.min_detectable().unwrap();
+            assert!(coverage.detection_probability(min) >= CONFIDENCE || min == n, "{n} {k}");
+            assert!(min == 1 || coverage.detection_probability(min - 1) < CONFIDENCE, "{n} {k}");
         }
-        assert_eq!(Reach::of(50, 50).detectable(), Some(1));
-        assert_eq!(Reach::of(50, 0).detectable(), None);
+        assert_eq!(Coverage::new(50, 50).min_detectable(), Some(1));
+        assert_eq!(Coverage::new(50, 0).min_detectable(), None);
     }
 
     #[test]
-    fn a_true_state_is_verified_however_its_residual_is_spread() {
+    fn correct_state_is_verified_for_any_residual_distribution() {
         let all_in_one = [vec![row(3, 1e-6), row(4, 0.0)], vec![row(3, 1e-6)], vec![row(4, 0.0)]];
-        let verdict = judged(&CLAIM, &all_in_one);
+        let verdict = verify(&CLAIM, &all_in_one);
         assert!(verdict.verified, "{verdict:?}");
         assert_eq!((verdict.score, verdict.rows), (1.0, 2));
         assert_eq!(verdict.components, [1e-6, 1e-6, 0.0]);
         assert!((verdict.residual_norm_sampled - 1e-6).abs() < 1e-20, "a row counts once");
-        let even: Vec<Probed> = (0..1_000).map(|i| row(i, 1e-6 / 1_000f64.sqrt())).collect();
-        assert!(judged(&CLAIM, &[even]).verified);
+        let even: Vec<RowProbe> = (0..1_000).map(|i| row(i, 1e-6 / 1_000f64.sqrt())).collect();
+        assert!(verify(&CLAIM, &[even]).verified);
     }
 
     #[test]
-    fn each_fault_is_named_and_takes_the_verdict_away() {
-        let with = |probed: Probed| judged(&CLAIM, &[vec![row(1, 0.0), probed]]);
+    fn each_fault_kind_is_reported_and_fails_verification() {
+        let with = |probed: RowProbe| verify(&CLAIM, &[vec![row(1, 0.0), probed]]);
         let over = with(row(7, 1.1e-6));
         assert_eq!((over.verified, over.score), (false, 0.5));
         assert_eq!(
             over.faults,
-            Faults { over_tolerance: 1, first_row: Some(7), ..Faults::default() }
+            RowFaults { over_tolerance: 1, first_row: Some(7), ..RowFaults::default() }
         );
-        let lost = with(Probed { is_tracked: false, ..row(8, 0.0) });
-        assert_eq!(lost.faults, Faults { untracked: 1, first_row: Some(8), ..Faults::default() });
-        let corrupted = with(Probed { is_intact: false, ..row(9, 0.0) });
+        let lost = with(RowProbe { is_tracked: false, ..row(8, 0.0) });
+        assert_eq!(
+            lost.faults,
+            RowFaults { untracked: 1, first_row: Some(8), ..RowFaults::default() }
+        );
+        let corrupted = with(RowProbe { is_intact: false, ..row(9, 0.0) });
         assert_eq!(
             corrupted.faults,
-            Faults { corrupted: 1, first_row: Some(9), ..Faults::default() }
+            RowFaults { corrupted: 1, first_row: Some(9), ..RowFaults::default() }
         );
         // Its own row is small: what is little for the whole is much for it.
-        let small = with(Probed { norm: 1e-3, rhs: 0.0, ..row(6, 9e-7) });
+        let small = with(RowProbe { norm: 1e-3, rhs: 0.0, ..row(6, 9e-7) });
         assert_eq!((small.verified, small.faults.over_tolerance), (false, 1));
-        let odd = with(row(2, f64::NAN));
-        assert!(odd.faults.over_tolerance == 1 && odd.components[0].is_nan());
-        for verdict in [over, lost, corrupted, odd] {
+        let nan = with(row(2, f64::NAN));
+        assert!(nan.faults.over_tolerance == 1 && nan.components[0].is_nan());
+        for verdict in [over, lost, corrupted, nan] {
             assert!(!verdict.verified && verdict.is_suspicious(&CLAIM));
         }
         // Together too much, each of them not.
-        let crowd: Vec<Probed> = (0..4).map(|i| row(i, 0.9e-6)).collect();
-        let crowd = judged(&CLAIM, &[crowd]);
-        assert!(!crowd.verified && crowd.score == 1.0 && crowd.is_suspicious(&CLAIM));
+        let accumulated: Vec<RowProbe> = (0..4).map(|i| row(i, 0.9e-6)).collect();
+        let accumulated = verify(&CLAIM, &[accumulated]);
+        assert!(
+            !accumulated.verified && accumulated.score == 1.0 && accumulated.is_suspicious(&CLAIM)
+        );
     }
 
     #[test]
-    fn a_state_that_claims_nothing_is_neither_verified_nor_suspicious() {
+    fn unsettled_state_is_neither_verified_nor_suspicious() {
         let claim = Claim { is_settled: false, ..CLAIM };
-        let verdict = judged(&claim, &[vec![row(1, 5.0)]]);
+        let verdict = verify(&claim, &[vec![row(1, 5.0)]]);
         assert!(!verdict.verified && !verdict.is_suspicious(&claim));
-        assert_eq!((verdict.score, verdict.faults), (0.0, Faults::default()));
-        let corrupted = vec![Probed { is_intact: false, ..row(9, 0.0) }];
-        assert!(judged(&claim, &[corrupted]).is_suspicious(&claim));
+        assert_eq!((verdict.score, verdict.faults), (0.0, RowFaults::default()));
+        let corrupted = vec![RowProbe { is_intact: false, ..row(9, 0.0) }];
+        assert!(verify(&claim, &[corrupted]).is_suspicious(&claim));
     }
 }

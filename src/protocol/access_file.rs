@@ -8,19 +8,19 @@ use std::time::Duration;
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize};
 
-use crate::policy::access::{Caller, Right, Rights, Tenant};
+use crate::policy::access::{Caller, Permission, Permissions, Tenant};
 use crate::policy::quota::{Limit, Limits, Quota};
 use crate::protocol::duration::parse_duration;
 
 /// How every key begins.
-pub const KEY_START: &str = "weir_";
+pub const KEY_PREFIX: &str = "weir_";
 
 /// BLAKE3 of a key. A key has 256 random bits, so that its hash gives nothing away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyHash([u8; 32]);
 
 impl KeyHash {
-    pub fn of(key: &str) -> Self {
+    pub fn from_key(key: &str) -> Self {
         Self(*blake3::hash(key.as_bytes()).as_bytes())
     }
 }
@@ -34,7 +34,7 @@ impl fmt::Display for KeyHash {
 /// What a server knows of those who may use it.
 #[derive(Debug, Clone, Default)]
 pub struct AccessSettings {
-    pub keys: BTreeMap<KeyHash, KeyHolder>,
+    pub keys: BTreeMap<KeyHash, ApiKeyEntry>,
     pub issuers: Vec<Issuer>,
     pub introspection: Option<Introspection>,
     pub limits: Limits,
@@ -42,7 +42,7 @@ pub struct AccessSettings {
 
 /// Who has a key.
 #[derive(Debug, Clone)]
-pub struct KeyHolder {
+pub struct ApiKeyEntry {
     pub caller: Arc<Caller>,
     pub limit: Limit,
 }
@@ -80,32 +80,32 @@ pub struct Grant {
     tenant: Tenant,
     /// The member of a token that names its tenant, where they are not all of one.
     tenant_claim: Option<String>,
-    rights: Rights,
+    permissions: Permissions,
 }
 
 /// Where a text is no such file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AccessFault {
+pub enum AccessFileError {
     #[error("{0}")]
-    Form(String),
-    #[error("{place}: expected {expected}, found {found}")]
-    Value { place: String, expected: &'static str, found: String },
+    Syntax(String),
+    #[error("{path}: expected {expected}, found {found}")]
+    InvalidValue { path: String, expected: &'static str, found: String },
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct FileText {
-    #[serde(default, deserialize_with = "or_nothing")]
-    keys: Vec<KeyText>,
-    #[serde(default, deserialize_with = "or_nothing")]
-    issuers: Vec<IssuerText>,
-    introspection: Option<IntrospectionText>,
-    #[serde(default, deserialize_with = "or_nothing")]
-    limits: LimitsText,
+struct RawAccessFile {
+    #[serde(default, deserialize_with = "null_as_default")]
+    keys: Vec<RawKey>,
+    #[serde(default, deserialize_with = "null_as_default")]
+    issuers: Vec<RawIssuer>,
+    introspection: Option<RawIntrospection>,
+    #[serde(default, deserialize_with = "null_as_default")]
+    limits: RawLimits,
 }
 
 /// What is named and left empty is as if it was absent.
-fn or_nothing<'de, T, D>(deserializer: D) -> Result<T, D::Error>
+fn null_as_default<'de, T, D>(deserializer: D) -> Result<T, D::Error>
 where
     T: Deserialize<'de> + Default,
     D: Deserializer<'de>,
@@ -115,18 +115,18 @@ where
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct KeyText {
+struct RawKey {
     name: String,
     tenant: Option<String>,
     permissions: Vec<String>,
     hash: String,
     #[serde(default)]
-    limits: LimitText,
+    limits: RawLimit,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct IssuerText {
+struct RawIssuer {
     issuer: String,
     audience: String,
     tenant: Option<String>,
@@ -136,7 +136,7 @@ struct IssuerText {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct IntrospectionText {
+struct RawIntrospection {
     url: String,
     audience: Option<String>,
     client_id: String,
@@ -148,46 +148,46 @@ struct IntrospectionText {
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct LimitsText {
-    user: LimitText,
-    address: LimitText,
-    all: LimitText,
+struct RawLimits {
+    user: RawLimit,
+    address: RawLimit,
+    all: RawLimit,
 }
 
 /// What is absent is as it would be without the file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct LimitText {
-    requests: Option<Word>,
-    streams: Option<Word>,
+struct RawLimit {
+    requests: Option<RawScalar>,
+    streams: Option<RawScalar>,
 }
 
 /// A number or a word. YAML takes `off` for either a word or a truth.
 #[derive(Debug)]
-struct Word(String);
+struct RawScalar(String);
 
-impl<'de> Deserialize<'de> for Word {
+impl<'de> Deserialize<'de> for RawScalar {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reader;
-        impl Visitor<'_> for Reader {
-            type Value = Word;
+        struct ScalarVisitor;
+        impl Visitor<'_> for ScalarVisitor {
+            type Value = RawScalar;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a number or `off`")
             }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<Word, E> {
-                Ok(Word(text.to_owned()))
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<RawScalar, E> {
+                Ok(RawScalar(text.to_owned()))
             }
-            fn visit_u64<E: de::Error>(self, number: u64) -> Result<Word, E> {
-                Ok(Word(number.to_string()))
+            fn visit_u64<E: de::Error>(self, number: u64) -> Result<RawScalar, E> {
+                Ok(RawScalar(number.to_string()))
             }
-            fn visit_i64<E: de::Error>(self, number: i64) -> Result<Word, E> {
-                Ok(Word(number.to_string()))
+            fn visit_i64<E: de::Error>(self, number: i64) -> Result<RawScalar, E> {
+                Ok(RawScalar(number.to_string()))
             }
-            fn visit_bool<E: de::Error>(self, is_on: bool) -> Result<Word, E> {
-                Ok(Word(if is_on { "on" } else { "off" }.to_owned()))
+            fn visit_bool<E: de::Error>(self, is_on: bool) -> Result<RawScalar, E> {
+                Ok(RawScalar(if is_on { "on" } else { "off" }.to_owned()))
             }
         }
-        deserializer.deserialize_any(Reader)
+        deserializer.deserialize_any(ScalarVisitor)
     }
 }
 
@@ -196,31 +196,35 @@ impl AccessSettings {
     ///
     /// # Errors
     /// The first thing that is wrong, with its place.
-    pub fn from_yaml(text: &str) -> Result<Self, AccessFault> {
+    pub fn from_yaml(text: &str) -> Result<Self, AccessFileError> {
         // Nothing of the text is repeated: whoever names the file with his key in place of this one finds it in the log.
         let options = serde_saphyr::options! { with_snippet: false };
         let file = serde_saphyr::from_str_with_options(text, options);
-        let FileText { keys, issuers, introspection, limits } =
-            file.map_err(|fault| AccessFault::Form(without_keys(&fault.to_string())))?;
-        let limits = limits.read()?;
+        let RawAccessFile { keys, issuers, introspection, limits } =
+            file.map_err(|error| AccessFileError::Syntax(redact_keys(&error.to_string())))?;
+        let limits = limits.parse()?;
         let mut settings = Self { limits, ..Self::default() };
-        for (at, key) in keys.into_iter().enumerate() {
-            let place = format!("keys[{at}]");
-            let (hash, holder) = key.read(&place, limits.user)?;
-            if settings.keys.insert(hash, holder).is_some() {
+        for (index, key) in keys.into_iter().enumerate() {
+            let path = format!("keys[{index}]");
+            let (hash, entry) = key.parse(&path, limits.user)?;
+            if settings.keys.insert(hash, entry).is_some() {
                 let expected = "the hash of a key of its own";
-                return Err(fault(&format!("{place}.hash"), expected, "that of an earlier line"));
+                return Err(invalid_value(
+                    &format!("{path}.hash"),
+                    expected,
+                    "that of an earlier line",
+                ));
             }
         }
-        for (at, issuer) in issuers.into_iter().enumerate() {
-            let place = format!("issuers[{at}]");
-            let IssuerText { issuer: url, audience, tenant, tenant_claim, permissions } = issuer;
-            check_url(&format!("{place}.issuer"), &url)?;
-            let grant = Grant::read(&place, tenant, tenant_claim, &permissions)?;
+        for (index, issuer) in issuers.into_iter().enumerate() {
+            let path = format!("issuers[{index}]");
+            let RawIssuer { issuer: url, audience, tenant, tenant_claim, permissions } = issuer;
+            check_url(&format!("{path}.issuer"), &url)?;
+            let grant = Grant::parse(&path, tenant, tenant_claim, &permissions)?;
             settings.issuers.push(Issuer { url, audience, grant });
         }
         if let Some(introspection) = introspection {
-            let IntrospectionText {
+            let RawIntrospection {
                 url,
                 audience,
                 client_id,
@@ -230,7 +234,7 @@ impl AccessSettings {
                 permissions,
             } = introspection;
             check_url("introspection.url", &url)?;
-            let grant = Grant::read("introspection", tenant, tenant_claim, &permissions)?;
+            let grant = Grant::parse("introspection", tenant, tenant_claim, &permissions)?;
             settings.introspection =
                 Some(Introspection { url, audience, client_id, client_secret, grant });
         }
@@ -238,68 +242,73 @@ impl AccessSettings {
     }
 
     /// Whether nobody could use a server with these settings.
-    pub fn knows_nobody(&self) -> bool {
+    pub fn has_no_credentials(&self) -> bool {
         self.keys.is_empty() && self.issuers.is_empty() && self.introspection.is_none()
     }
 
     /// One more key, which may do everything.
-    pub fn add_operator(&mut self, key: &str) {
-        let rights = Rights::from_iter([Right::Admin]);
-        let caller =
-            Caller { name: "WEIR_KEY".into(), tenant: Tenant::default(), rights, only: None };
-        let holder = KeyHolder { caller: Arc::new(caller), limit: self.limits.user };
-        self.keys.insert(KeyHash::of(key), holder);
+    pub fn add_admin_key(&mut self, key: &str) {
+        let permissions = Permissions::from_iter([Permission::Admin]);
+        let caller = Caller {
+            name: "WEIR_KEY".into(),
+            tenant: Tenant::default(),
+            permissions,
+            session_scope: None,
+        };
+        let entry = ApiKeyEntry { caller: Arc::new(caller), limit: self.limits.user };
+        self.keys.insert(KeyHash::from_key(key), entry);
     }
 }
 
-impl KeyText {
-    fn read(self, place: &str, usual: Limit) -> Result<(KeyHash, KeyHolder), AccessFault> {
+impl RawKey {
+    fn parse(self, path: &str, defaults: Limit) -> Result<(KeyHash, ApiKeyEntry), AccessFileError> {
         let Self { name, tenant, permissions, hash, limits } = self;
         let parsed = blake3::Hash::from_hex(hash.as_bytes());
         let hash = parsed.map_err(|_| {
-            fault(
-                &format!("{place}.hash"),
+            invalid_value(
+                &format!("{path}.hash"),
                 "the 64 hexadecimal digits that `weir key` prints",
                 &hash,
             )
         })?;
         if name.is_empty() {
-            return Err(fault(&format!("{place}.name"), "a name", "none"));
+            return Err(invalid_value(&format!("{path}.name"), "a name", "none"));
         }
-        let rights = read_rights(place, &permissions)?;
+        let granted = parse_permissions(path, &permissions)?;
         let tenant = tenant.as_deref().map(Tenant::new).unwrap_or_default();
-        let caller = Caller { name: name.into(), tenant, rights, only: None };
-        let limit = limits.read(&format!("{place}.limits"), usual)?;
-        Ok((KeyHash(*hash.as_bytes()), KeyHolder { caller: Arc::new(caller), limit }))
+        let caller =
+            Caller { name: name.into(), tenant, permissions: granted, session_scope: None };
+        let limit = limits.parse(&format!("{path}.limits"), defaults)?;
+        Ok((KeyHash(*hash.as_bytes()), ApiKeyEntry { caller: Arc::new(caller), limit }))
     }
 }
 
-impl LimitsText {
-    fn read(self) -> Result<Limits, AccessFault> {
-        let usual = Limits::default();
+impl RawLimits {
+    fn parse(self) -> Result<Limits, AccessFileError> {
+        let defaults = Limits::default();
         Ok(Limits {
-            user: self.user.read("limits.user", usual.user)?,
-            address: self.address.read("limits.address", usual.address)?,
-            all: self.all.read("limits.all", usual.all)?,
+            user: self.user.parse("limits.user", defaults.user)?,
+            address: self.address.parse("limits.address", defaults.address)?,
+            all: self.all.parse("limits.all", defaults.all)?,
         })
     }
 }
 
-impl LimitText {
-    fn read(self, place: &str, usual: Limit) -> Result<Limit, AccessFault> {
+impl RawLimit {
+    fn parse(self, path: &str, defaults: Limit) -> Result<Limit, AccessFileError> {
         let requests = match &self.requests {
-            None => usual.requests,
-            Some(Word(text)) if text == "off" => None,
-            Some(Word(text)) => Some(read_quota(text).ok_or_else(|| {
+            None => defaults.requests,
+            Some(RawScalar(text)) if text == "off" => None,
+            Some(RawScalar(text)) => Some(parse_quota(text).ok_or_else(|| {
                 let expected = "`off` or a number for each window, such as 1000/1h";
-                fault(&format!("{place}.requests"), expected, text)
+                invalid_value(&format!("{path}.requests"), expected, text)
             })?),
         };
         let streams = match &self.streams {
-            None => usual.streams,
-            Some(Word(text)) if text == "off" => None,
-            Some(Word(text)) => Some(text.parse().map_err(|_| {
-                fault(&format!("{place}.streams"), "`off` or a whole number", text)
+            None => defaults.streams,
+            Some(RawScalar(text)) if text == "off" => None,
+            Some(RawScalar(text)) => Some(text.parse().map_err(|_| {
+                invalid_value(&format!("{path}.streams"), "`off` or a whole number", text)
             })?),
         };
         Ok(Limit { requests, streams })
@@ -307,60 +316,61 @@ impl LimitText {
 }
 
 /// A message that names no key.
-fn without_keys(message: &str) -> String {
-    let mut parts = message.split(KEY_START);
+fn redact_keys(message: &str) -> String {
+    let mut parts = message.split(KEY_PREFIX);
     let first = parts.next().unwrap_or_default().to_owned();
-    let is_of_key = |letter: char| letter.is_ascii_alphanumeric() || ['-', '_'].contains(&letter);
-    parts.fold(first, |text, part| text + KEY_START + "…" + part.trim_start_matches(is_of_key))
+    let is_key_char = |c: char| c.is_ascii_alphanumeric() || ['-', '_'].contains(&c);
+    parts.fold(first, |text, part| text + KEY_PREFIX + "…" + part.trim_start_matches(is_key_char))
 }
 
-fn read_quota(text: &str) -> Option<Quota> {
+fn parse_quota(text: &str) -> Option<Quota> {
     let (requests, window) = text.split_once('/')?;
     let requests = requests.trim().parse().ok().filter(|requests| *requests > 0)?;
-    let is_sensible = |window: &Duration| {
+    let is_in_range = |window: &Duration| {
         (Duration::from_secs(1)..=Duration::from_secs(366 * 86_400)).contains(window)
     };
-    let window = parse_duration(window.trim()).ok().filter(is_sensible)?;
+    let window = parse_duration(window.trim()).ok().filter(is_in_range)?;
     Some(Quota { requests, window })
 }
 
-fn read_rights(place: &str, permissions: &[String]) -> Result<Rights, AccessFault> {
+fn parse_permissions(path: &str, names: &[String]) -> Result<Permissions, AccessFileError> {
     const EXPECTED: &str = "some of read, change, solve, metrics and admin";
-    let named = |name: &String| {
-        Right::named(name).ok_or_else(|| fault(&format!("{place}.permissions"), EXPECTED, name))
+    let parse_one = |name: &String| {
+        Permission::from_name(name)
+            .ok_or_else(|| invalid_value(&format!("{path}.permissions"), EXPECTED, name))
     };
-    let rights: Rights = permissions.iter().map(named).collect::<Result<_, _>>()?;
-    match rights.is_empty() {
-        true => Err(fault(&format!("{place}.permissions"), EXPECTED, "none")),
-        false => Ok(rights),
+    let parsed: Permissions = names.iter().map(parse_one).collect::<Result<_, _>>()?;
+    match parsed.is_empty() {
+        true => Err(invalid_value(&format!("{path}.permissions"), EXPECTED, "none")),
+        false => Ok(parsed),
     }
 }
 
-fn check_url(place: &str, url: &str) -> Result<(), AccessFault> {
+fn check_url(path: &str, url: &str) -> Result<(), AccessFileError> {
     match url.starts_with("https://") || url.starts_with("http://") {
         true => Ok(()),
-        false => Err(fault(place, "an address that begins with https://", url)),
+        false => Err(invalid_value(path, "an address that begins with https://", url)),
     }
 }
 
-fn fault(place: &str, expected: &'static str, found: &str) -> AccessFault {
-    let found: String = without_keys(found).chars().take(80).collect();
-    AccessFault::Value { place: place.to_owned(), expected, found: format!("`{found}`") }
+fn invalid_value(path: &str, expected: &'static str, found: &str) -> AccessFileError {
+    let found: String = redact_keys(found).chars().take(80).collect();
+    AccessFileError::InvalidValue { path: path.to_owned(), expected, found: format!("`{found}`") }
 }
 
 impl Grant {
-    fn read(
-        place: &str,
+    fn parse(
+        path: &str,
         tenant: Option<String>,
         tenant_claim: Option<String>,
         permissions: &[String],
-    ) -> Result<Self, AccessFault> {
+    ) -> Result<Self, AccessFileError> {
         if tenant.is_some() && tenant_claim.is_some() {
             let expected = "either `tenant` or `tenant_claim`";
-            return Err(fault(place, expected, "both"));
+            return Err(invalid_value(path, expected, "both"));
         }
         let tenant = tenant.as_deref().map(Tenant::new).unwrap_or_default();
-        Ok(Self { tenant, tenant_claim, rights: read_rights(place, permissions)? })
+        Ok(Self { tenant, tenant_claim, permissions: parse_permissions(path, permissions)? })
     }
 
     /// Who holds a token with these members (RFC 7519, RFC 7662, RFC 9068). A `scope` that names rights, such as
@@ -383,17 +393,20 @@ impl Grant {
                 None => return Err(format!("the token has no `{claim}`, which names its tenant")),
             },
         };
-        let named = ["scope", "scp"].map(|name| words_of(claims.get(name))).into_iter().flatten();
-        let named: Vec<&str> = named.filter_map(|word| word.strip_prefix("weir:")).collect();
-        let is_named = |right: &Right| named.is_empty() || named.contains(&right.as_str());
-        let rights = Right::ALL.into_iter().filter(|right| self.rights.contains(*right));
-        let rights = rights.filter(is_named).collect();
-        Ok(Caller { name: name.into(), tenant, rights, only: None })
+        let scopes =
+            ["scope", "scp"].map(|name| split_scopes(claims.get(name))).into_iter().flatten();
+        let scopes: Vec<&str> = scopes.filter_map(|scope| scope.strip_prefix("weir:")).collect();
+        let is_in_scope =
+            |permission: &Permission| scopes.is_empty() || scopes.contains(&permission.as_str());
+        let permissions =
+            Permission::ALL.into_iter().filter(|permission| self.permissions.contains(*permission));
+        let permissions = permissions.filter(is_in_scope).collect();
+        Ok(Caller { name: name.into(), tenant, permissions, session_scope: None })
     }
 }
 
 /// The words of a scope: a text with spaces between them, or a list as some issuers write it.
-fn words_of(scope: Option<&serde_json::Value>) -> Vec<&str> {
+fn split_scopes(scope: Option<&serde_json::Value>) -> Vec<&str> {
     let list = scope.and_then(serde_json::Value::as_array).into_iter().flatten();
     let texts = scope.into_iter().chain(list).filter_map(serde_json::Value::as_str);
     texts.flat_map(|text| text.split_whitespace()).collect()
@@ -401,10 +414,10 @@ fn words_of(scope: Option<&serde_json::Value>) -> Vec<&str> {
 
 /// Names are remembered, so that they must not be of any length (OpenID Connect Core 1.0 §2).
 fn check_length(name: &str) -> Result<(), String> {
-    const BYTES_MAX: usize = 255;
-    match name.len() <= BYTES_MAX {
+    const MAX_BYTES: usize = 255;
+    match name.len() <= MAX_BYTES {
         true => Ok(()),
-        false => Err(format!("a name in the token has more than {BYTES_MAX} bytes")),
+        false => Err(format!("a name in the token has more than {MAX_BYTES} bytes")),
     }
 }
 
@@ -416,12 +429,12 @@ mod tests {
 
     const HASH: &str = "af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262";
 
-    fn refused(text: &str) -> String {
+    fn error_message(text: &str) -> String {
         AccessSettings::from_yaml(text).unwrap_err().to_string()
     }
 
     #[test]
-    fn a_file_says_who_may_do_what_and_how_often() {
+    fn parses_keys_permissions_and_limits() {
         let text = format!(
             "keys:
   - {{name: meter-7, tenant: grid, permissions: [change], hash: {HASH}, limits: {{requests: 5/1m}}}}
@@ -430,9 +443,11 @@ limits:
 "
         );
         let settings = AccessSettings::from_yaml(&text).unwrap();
-        let KeyHolder { caller, limit } = &settings.keys[&KeyHash::of("")];
+        let ApiKeyEntry { caller, limit } = &settings.keys[&KeyHash::from_key("")];
         assert_eq!((&*caller.name, caller.tenant.as_str()), ("meter-7", "grid"));
-        assert!(caller.may(Right::Change) && !caller.may(Right::Read));
+        assert!(
+            caller.has_permission(Permission::Change) && !caller.has_permission(Permission::Read)
+        );
         let minute = Quota { requests: 5, window: Duration::from_secs(60) };
         assert_eq!(*limit, Limit { requests: Some(minute), streams: Some(10) });
         assert_eq!(settings.limits.address, Limit { requests: None, streams: Some(50) });
@@ -440,13 +455,13 @@ limits:
     }
 
     #[test]
-    fn what_cannot_be_used_is_named_with_its_place() {
-        let key = |members: &str| {
-            format!("keys: [{{name: a, permissions: [read], hash: {HASH}{members}}}]")
+    fn invalid_values_are_reported_with_their_path() {
+        let key = |fields: &str| {
+            format!("keys: [{{name: a, permissions: [read], hash: {HASH}{fields}}}]")
         };
-        assert!(!AccessSettings::from_yaml(&key("")).unwrap().knows_nobody());
+        assert!(!AccessSettings::from_yaml(&key("")).unwrap().has_no_credentials());
         for text in ["", "limits: {}", "keys:", "keys: []\nissuers:\nlimits:"] {
-            assert!(AccessSettings::from_yaml(text).unwrap().knows_nobody(), "`{text}`");
+            assert!(AccessSettings::from_yaml(text).unwrap().has_no_credentials(), "`{text}`");
         }
         for (text, expected) in [
             ("kyes: []".to_owned(), "kyes"),
@@ -470,40 +485,43 @@ limits:
                 "issuers[0].issuer: expected an address that begins with https://",
             ),
         ] {
-            let found = refused(&text);
+            let found = error_message(&text);
             assert!(found.contains(expected), "`{text}`: {found}");
         }
     }
 
     #[test]
-    fn a_key_in_the_wrong_place_is_not_repeated() {
+    fn errors_redact_misplaced_api_keys() {
         let key = "weir_0123456789-_ABCDEFabcdef0123456789-_ABCDEFabc";
         for text in
             [key.to_owned(), format!("keys: {key}"), format!("{key}: 3"), format!("keys: [{key}]")]
         {
-            let message = refused(&text);
+            let message = error_message(&text);
             assert!(!message.contains("0123"), "{message}");
         }
     }
 
     #[test]
-    fn the_scope_of_a_token_takes_rights_away_and_gives_none() {
+    fn token_scope_only_narrows_permissions() {
         let grant = |tenant_claim: Option<&str>| {
             let permissions = ["read", "solve"].map(str::to_owned);
-            Grant::read("", None, tenant_claim.map(str::to_owned), &permissions).unwrap()
+            Grant::parse("", None, tenant_claim.map(str::to_owned), &permissions).unwrap()
         };
-        let rights = |scope: &str| {
+        let granted = |scope: &str| {
             let caller = grant(None).caller(&json!({ "sub": "a", "scope": scope })).unwrap();
-            Right::ALL.into_iter().filter(|right| caller.may(*right)).collect::<Vec<_>>()
+            Permission::ALL
+                .into_iter()
+                .filter(|permission| caller.has_permission(*permission))
+                .collect::<Vec<_>>()
         };
-        assert_eq!(rights("openid email"), [Right::Read, Right::Solve]);
-        assert_eq!(rights("weir:read openid"), [Right::Read]);
-        assert_eq!(rights("weir:admin"), []);
+        assert_eq!(granted("openid email"), [Permission::Read, Permission::Solve]);
+        assert_eq!(granted("weir:read openid"), [Permission::Read]);
+        assert_eq!(granted("weir:admin"), []);
         let list = json!({ "sub": "a", "scope": ["weir:read"], "scp": "openid" });
-        assert!(!grant(None).caller(&list).unwrap().may(Right::Solve));
-        let of_claim = |claims| grant(Some("org")).caller(&claims).map(|caller| caller.tenant);
-        assert_eq!(of_claim(json!({ "sub": "a", "org": "heat" })), Ok(Tenant::new("heat")));
-        assert!(of_claim(json!({ "sub": "a" })).unwrap_err().contains("`org`"));
+        assert!(!grant(None).caller(&list).unwrap().has_permission(Permission::Solve));
+        let tenant_for = |claims| grant(Some("org")).caller(&claims).map(|caller| caller.tenant);
+        assert_eq!(tenant_for(json!({ "sub": "a", "org": "heat" })), Ok(Tenant::new("heat")));
+        assert!(tenant_for(json!({ "sub": "a" })).unwrap_err().contains("`org`"));
         assert!(grant(None).caller(&json!({})).is_err());
         assert!(grant(None).caller(&json!({ "sub": "a".repeat(256) })).is_err());
     }

@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::{Accuracy, BoundKind, StatedBound, Undetermined};
+use weir_solver::{Accuracy, BoundKind, ErrorBound, Undetermined};
 
 use crate::protocol::json::{finite, is_default};
 
@@ -10,8 +10,8 @@ use crate::protocol::json::{finite, is_default};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AccuracyFields {
     /// Bound on `x* − x`, where `x*` is the exact solution for the stored numbers.
-    #[serde(with = "ErrorBound")]
-    pub error_bound: StatedBound,
+    #[serde(with = "ErrorBoundDef")]
+    pub error_bound: ErrorBound,
     /// A warning for people. Present if fewer than three digits of `x` are certain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accuracy_warning: Option<String>,
@@ -43,8 +43,8 @@ impl From<Accuracy> for AccuracyFields {
 
 /// Upper bound on `‖x* − x‖∞`.
 #[derive(Serialize, Deserialize, JsonSchema)]
-#[serde(remote = "StatedBound")]
-pub struct ErrorBound {
+#[serde(remote = "ErrorBound")]
+pub struct ErrorBoundDef {
     kind: BoundKind,
     /// Holds for every entry of `x`. Absent if there is no bound.
     #[serde(default = "unbounded", skip_serializing_if = "is_unbounded")]

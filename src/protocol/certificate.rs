@@ -10,12 +10,12 @@ use weir_solver::advanced::{ResidualBounds, Rows};
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::keys::{Hex, Signature};
-use crate::protocol::validators::Validators;
+use crate::protocol::validators::ValidatorSet;
 
 /// Longest nonce, in characters.
-pub const NONCE_MAX: usize = 128;
+pub const MAX_NONCE_CHARS: usize = 128;
 /// Bytes that are hashed at a time: BLAKE3 is fast only on long pieces.
-const PIECE_BYTES: usize = 1 << 16;
+const CHUNK_BYTES: usize = 1 << 16;
 
 /// A BLAKE3 hash.
 pub type Digest = Hex<32>;
@@ -25,7 +25,7 @@ pub type Digest = Hex<32>;
 #[serde(deny_unknown_fields)]
 pub struct Certificate {
     pub statement: Statement,
-    pub signatures: Vec<Signed>,
+    pub signatures: Vec<ValidatorSignature>,
     /// The solution that the statement is about, where it was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub x: Option<Arc<Vec<f64>>>,
@@ -53,7 +53,7 @@ pub struct Statement {
 /// An Ed25519 signature, and the name of the validator that has made it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Signed {
+pub struct ValidatorSignature {
     pub validator: String,
     pub signature: Signature,
 }
@@ -61,15 +61,15 @@ pub struct Signed {
 /// What a validator says of a statement, with its signature.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Vote {
-    pub stance: Stance,
+    pub stance: VoteKind,
     pub statement: Statement,
-    pub signed: Signed,
+    pub signed: ValidatorSignature,
 }
 
 /// The owner of a session proposes a statement. Witnesses confirm or refute it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Stance {
+pub enum VoteKind {
     Proposed,
     Confirmed,
     Refuted,
@@ -77,17 +77,17 @@ pub enum Stance {
 
 /// Why a certificate does not hold.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CertificateFault {
-    #[error("it names the list of validators {named}, and this list has the digest {found}")]
-    OtherList { named: Digest, found: Digest },
+pub enum CertificateError {
+    #[error("it names the list of validators {claimed}, and this list has the digest {found}")]
+    ValidatorSetMismatch { claimed: Digest, found: Digest },
     #[error("{0:?} is not in the list")]
-    Stranger(String),
+    UnknownValidator(String),
     #[error("the signature of {0:?} is not of this statement: one of the two was altered")]
-    NotSigned(String),
+    InvalidSignature(String),
     #[error("{0:?} is among the signers twice")]
-    Twice(String),
+    DuplicateSigner(String),
     #[error("{signed} validators have signed, and it takes {quorum}")]
-    TooFew { signed: usize, quorum: usize },
+    NoQuorum { signed: usize, quorum: usize },
 }
 
 impl Certificate {
@@ -95,31 +95,33 @@ impl Certificate {
     ///
     /// # Errors
     /// The first thing that does not fit.
-    pub fn check(&self, validators: &Validators) -> Result<(), CertificateFault> {
-        let (named, found) = (self.statement.validators_digest, validators.digest());
-        if named != found {
-            return Err(CertificateFault::OtherList { named, found });
+    pub fn verify(&self, validators: &ValidatorSet) -> Result<(), CertificateError> {
+        let (claimed, found) = (self.statement.validators_digest, validators.digest());
+        if claimed != found {
+            return Err(CertificateError::ValidatorSetMismatch { claimed, found });
         }
-        let message = self.statement.message(Stance::Confirmed);
-        for (at, Signed { validator, signature }) in self.signatures.iter().enumerate() {
-            if self.signatures[..at].iter().any(|earlier| earlier.validator == *validator) {
-                return Err(CertificateFault::Twice(validator.clone()));
+        let message = self.statement.signed_bytes(VoteKind::Confirmed);
+        for (index, ValidatorSignature { validator, signature }) in
+            self.signatures.iter().enumerate()
+        {
+            if self.signatures[..index].iter().any(|earlier| earlier.validator == *validator) {
+                return Err(CertificateError::DuplicateSigner(validator.clone()));
             }
             if validators.all().iter().all(|listed| listed.name != *validator) {
-                return Err(CertificateFault::Stranger(validator.clone()));
+                return Err(CertificateError::UnknownValidator(validator.clone()));
             }
-            if !validators.has_signed(validator, &message, signature) {
-                return Err(CertificateFault::NotSigned(validator.clone()));
+            if !validators.verify(validator, &message, signature) {
+                return Err(CertificateError::InvalidSignature(validator.clone()));
             }
         }
         let (signed, quorum) = (self.signatures.len(), validators.quorum());
-        if signed >= quorum { Ok(()) } else { Err(CertificateFault::TooFew { signed, quorum }) }
+        if signed >= quorum { Ok(()) } else { Err(CertificateError::NoQuorum { signed, quorum }) }
     }
 }
 
 impl Statement {
     /// The bytes that are signed: the purpose, then all members in their order.
-    pub fn message(&self, stance: Stance) -> Vec<u8> {
+    pub fn signed_bytes(&self, kind: VoteKind) -> Vec<u8> {
         let Self {
             validators_digest,
             session_id,
@@ -132,13 +134,13 @@ impl Statement {
             relative_residual_bound,
             nonce,
         } = self;
-        let purpose = match stance {
-            Stance::Proposed => "weir proposed 1\n",
-            Stance::Confirmed => "weir confirmed 1\n",
-            Stance::Refuted => "weir refuted 1\n",
+        let domain_tag = match kind {
+            VoteKind::Proposed => "weir proposed 1\n",
+            VoteKind::Confirmed => "weir confirmed 1\n",
+            VoteKind::Refuted => "weir refuted 1\n",
         };
         [
-            purpose.as_bytes(),
+            domain_tag.as_bytes(),
             &validators_digest.0,
             &session_id.bits().to_be_bytes(),
             &system_version.0.to_le_bytes(),
@@ -154,7 +156,7 @@ impl Statement {
     }
 
     /// The digests of `A` and `b`.
-    pub fn system(&self) -> [Digest; 2] {
+    pub fn system_digests(&self) -> [Digest; 2] {
         [self.matrix_digest, self.vector_digest]
     }
 
@@ -167,47 +169,48 @@ impl Statement {
 
 impl Vote {
     /// Whether the validator that it names has signed it.
-    pub fn is_genuine(&self, validators: &Validators) -> bool {
-        let Signed { validator, signature } = &self.signed;
-        self.statement.nonce.chars().count() <= NONCE_MAX
-            && validators.has_signed(validator, &self.statement.message(self.stance), signature)
+    pub fn has_valid_signature(&self, validators: &ValidatorSet) -> bool {
+        let ValidatorSignature { validator, signature } = &self.signed;
+        self.statement.nonce.chars().count() <= MAX_NONCE_CHARS
+            && validators.verify(validator, &self.statement.signed_bytes(self.stance), signature)
     }
 
     /// Whether the two name different systems for one version, or only one of them refutes the same claim.
     pub fn contradicts(&self, other: &Self) -> bool {
         let version = |vote: &Self| (vote.statement.session_id, vote.statement.system_version);
         let claim = |vote: &Self| Statement { nonce: String::new(), ..vote.statement.clone() };
-        let refutes = |vote: &Self| vote.stance == Stance::Refuted;
-        version(self) == version(other) && self.statement.system() != other.statement.system()
+        let refutes = |vote: &Self| vote.stance == VoteKind::Refuted;
+        version(self) == version(other)
+            && self.statement.system_digests() != other.statement.system_digests()
             || refutes(self) != refutes(other) && claim(self) == claim(other)
     }
 }
 
 /// Of the entries that are not 0, by rows: row and column in 32 bits, then the value, all little-endian. O(nnz).
 pub fn matrix_digest(matrix: &CsrMatrix) -> Digest {
-    let rows = Rows::of(matrix);
-    let of_row = |row: usize| {
+    let rows = Rows::from_matrix(matrix);
+    let row_bytes = |row: usize| {
         let entries = rows.entries(row).filter(|(_, value)| *value != 0.0);
         entries.map(move |(col, value)| {
             (row as u128 | u128::from(col) << 32 | u128::from(value.to_bits()) << 64).to_le_bytes()
         })
     };
-    digest_of((0..rows.count()).flat_map(of_row))
+    hash_items((0..rows.count()).flat_map(row_bytes))
 }
 
 /// Of the values, little-endian. −0 counts as 0, because not every file keeps its sign. O(n).
 pub fn vector_digest(values: &[f64]) -> Digest {
-    digest_of(values.iter().map(|value| (value + 0.0).to_le_bytes()))
+    hash_items(values.iter().map(|value| (value + 0.0).to_le_bytes()))
 }
 
-fn digest_of<const N: usize>(items: impl Iterator<Item = [u8; N]>) -> Digest {
-    let (mut hasher, mut piece) = (blake3::Hasher::new(), Vec::with_capacity(PIECE_BYTES / N));
+fn hash_items<const N: usize>(items: impl Iterator<Item = [u8; N]>) -> Digest {
+    let (mut hasher, mut chunk) = (blake3::Hasher::new(), Vec::with_capacity(CHUNK_BYTES / N));
     items.for_each(|item| {
-        piece.push(item);
-        if piece.len() == PIECE_BYTES / N {
-            hasher.update(piece.as_flattened());
-            piece.clear();
+        chunk.push(item);
+        if chunk.len() == CHUNK_BYTES / N {
+            hasher.update(chunk.as_flattened());
+            chunk.clear();
         }
     });
-    Hex(hasher.update(piece.as_flattened()).finalize().into())
+    Hex(hasher.update(chunk.as_flattened()).finalize().into())
 }

@@ -9,20 +9,20 @@ use crate::ids::SystemVersion;
 use crate::protocol::certificate::{Certificate, Vote};
 
 /// How long witnesses are waited for, unless the client says otherwise.
-pub const DEADLINE: Duration = Duration::from_secs(5);
-pub const DEADLINE_MAX: Duration = Duration::from_secs(300);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+pub const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A request for a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateRequest {
-    pub wanted: Wanted,
+    pub freshness: Freshness,
     pub include_solution: bool,
     /// How long the answer may wait, for a solved state and for the witnesses.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wanted {
+pub enum Freshness {
     /// The latest one, as soon as it is of this version or a later one. None stands for the present version.
     AtLeast(Option<SystemVersion>),
     /// A new one with this nonce.
@@ -39,15 +39,15 @@ pub struct Certification {
     /// How many it takes.
     pub quorum: usize,
     /// One for each validator, in the order of their list.
-    pub validators: Vec<WitnessAnswer>,
+    pub validators: Vec<ValidatorReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Certificate>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct WitnessAnswer {
+pub struct ValidatorReport {
     pub validator: String,
-    pub outcome: Said,
+    pub outcome: ValidatorOutcome,
     /// Whether it was sent the whole system for this, because its copy was missing or differed.
     pub replica_fetched: bool,
 }
@@ -55,7 +55,7 @@ pub struct WitnessAnswer {
 /// What a witness has said. The guide explains each, under "Certificates".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Said {
+pub enum ValidatorOutcome {
     Confirmed,
     Refuted,
     TimedOut,
@@ -101,14 +101,15 @@ pub struct Contradiction {
 impl Certification {
     /// Whether the quorum is missed only because witnesses have signed something else for this version or a later one.
     pub fn is_superseded(&self) -> bool {
-        let superseded = self.validators.iter().filter(|it| it.outcome == Said::Superseded).count();
+        let superseded =
+            self.validators.iter().filter(|it| it.outcome == ValidatorOutcome::Superseded).count();
         !self.certified && self.signed + superseded >= self.quorum
     }
 }
 
-impl Said {
+impl ValidatorOutcome {
     /// For people: what follows the name of the validator.
-    pub fn predicate(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Confirmed => "has signed",
             Self::Refuted => "has found a larger residual",

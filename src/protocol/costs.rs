@@ -1,53 +1,53 @@
 //! Updates of costs as clients send them: one, an array, or a line of a stream; and how each is
 //! answered. What an edit means is the solver's (`solver::live`), when it counts is the session's.
 
-mod answer;
-mod arrays;
 pub(super) mod edits;
 mod lines;
+mod npz;
 mod receipt;
 pub(super) mod report;
+mod response;
 pub(super) mod update;
 
-pub use answer::{
-    CostAcknowledgement, CostAcknowledgements, CostAnswer, CostResponse, CostStreamEnd,
-    CostStreamLine, Tally, write_answer, write_answers, write_end,
-};
-pub(super) use edits::{ignore, missing};
+pub(super) use edits::{report_missing, skip_unknown_field};
 pub use lines::{Line, LineBuffer};
 pub use receipt::Receipt;
 pub use report::signed_bytes;
-pub(super) use update::name_of;
-pub use update::{CostUpdate, Reach, Target};
+pub use response::{
+    CostAcknowledgement, CostAcknowledgements, CostOutcome, CostResponse, CostStreamEnd,
+    CostStreamLine, OutcomeCounts, write_acknowledgement, write_acknowledgements, write_stream_end,
+};
+pub(super) use update::read_name;
+pub use update::{CostUpdate, Propagation, Target};
 
 use crate::ids::SessionId;
-use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
+use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// Most bytes of one line of a stream, its newline not counted.
-pub const LINE_BYTES_MAX: usize = 1 << 20;
+pub const MAX_LINE_BYTES: usize = 1 << 20;
 /// Most edits of one update, and of all updates of an array.
-pub const EDITS_MAX: usize = 1 << 20;
+pub const MAX_EDITS: usize = 1 << 20;
 /// Most updates of an array.
-pub const UPDATES_MAX: usize = 1 << 16;
+pub const MAX_UPDATES: usize = 1 << 16;
 /// An array of which more updates cannot be read is refused as a whole.
-const UNREADABLE_MAX: usize = 1 << 10;
+const MAX_INVALID_UPDATES: usize = 1 << 10;
 /// An array of which more updates have warnings is told of no more.
-const WARNED_MAX: usize = 1 << 10;
+const MAX_UPDATES_WITH_WARNINGS: usize = 1 << 10;
 /// Longest `source_node` and `update_id`, in bytes.
-pub const NAME_BYTES_MAX: usize = 128;
+pub const MAX_NAME_BYTES: usize = 128;
 
 /// An update that can be asked for, or why it cannot.
-pub type ReadUpdate = Result<CostUpdate, Box<Unreadable>>;
+pub type ParsedUpdate = Result<CostUpdate, Box<InvalidUpdate>>;
 
 /// An update that cannot be asked for.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Unreadable {
+pub struct InvalidUpdate {
     pub receipt: Receipt,
     pub problem: Problem,
 }
 
-impl Unreadable {
+impl InvalidUpdate {
     pub fn boxed(receipt: Receipt, problem: Problem) -> Box<Self> {
         Box::new(Self { receipt, problem })
     }
@@ -59,7 +59,7 @@ impl Unreadable {
 pub enum CostBody {
     One(CostUpdate),
     /// Updates that are independent of each other: each is answered for itself.
-    Array(Vec<ReadUpdate>),
+    Array(Vec<ParsedUpdate>),
 }
 
 /// Reads a JSON body: an update, or an array of them. `session` is the one that the address names.
@@ -67,42 +67,42 @@ pub enum CostBody {
 /// # Errors
 /// A problem that names every fault of a single update; of an array only that it is none, or too long.
 pub fn read_body(body: &[u8], session: Option<SessionId>) -> Result<CostBody, Problem> {
-    let mut reader = JsonReader::new(text_of(body)?, "");
-    if reader.peek()? != Kind::Array {
-        let read = CostUpdate::read(&mut reader, session)?;
+    let mut reader = JsonReader::new(decode_utf8(body)?, "");
+    if reader.peek()? != ValueKind::Array {
+        let parsed = CostUpdate::read(&mut reader, session)?;
         reader.finish()?;
-        return read.map(CostBody::One).map_err(|unreadable| unreadable.problem);
+        return parsed.map(CostBody::One).map_err(|invalid| invalid.problem);
     }
-    let mut array = Array::default();
-    reader.array("an update or an array of updates", |reader, _| array.read(reader, session))?;
+    let mut batch = BatchReader::default();
+    reader.array("an update or an array of updates", |reader, _| batch.read(reader, session))?;
     reader.finish()?;
-    array.finish()
+    batch.finish()
 }
 
 /// An array of updates that is being read.
 #[derive(Default)]
-struct Array {
-    updates: Vec<ReadUpdate>,
+struct BatchReader {
+    updates: Vec<ParsedUpdate>,
     edits: usize,
-    unreadable: usize,
-    warned: usize,
-    surplus: usize,
+    invalid: usize,
+    with_warnings: usize,
+    excess: usize,
 }
 
-impl Array {
+impl BatchReader {
     fn is_full(&self) -> bool {
-        self.updates.len() == UPDATES_MAX
-            || self.edits > EDITS_MAX
-            || self.unreadable > UNREADABLE_MAX
+        self.updates.len() == MAX_UPDATES
+            || self.edits > MAX_EDITS
+            || self.invalid > MAX_INVALID_UPDATES
     }
 
     fn read(
         &mut self,
         reader: &mut JsonReader<'_>,
         session: Option<SessionId>,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), SyntaxError> {
         if self.is_full() {
-            self.surplus += 1;
+            self.excess += 1;
             return reader.skip();
         }
         let mut read = CostUpdate::read(reader, session)?;
@@ -110,36 +110,36 @@ impl Array {
             Ok(update) => {
                 self.edits +=
                     update.delta.len() + update.report.as_ref().map_or(0, |it| it.costs.len());
-                self.warned += usize::from(!update.receipt.warnings.is_empty());
-                if self.warned > WARNED_MAX {
+                self.with_warnings += usize::from(!update.receipt.warnings.is_empty());
+                if self.with_warnings > MAX_UPDATES_WITH_WARNINGS {
                     update.receipt.warnings = vec![];
                 }
             }
-            Err(_) => self.unreadable += 1,
+            Err(_) => self.invalid += 1,
         }
         self.updates.push(read);
         Ok(())
     }
 
     fn finish(self) -> Result<CostBody, Problem> {
-        let Self { updates, edits, unreadable, surplus, .. } = self;
-        let found = if unreadable > UNREADABLE_MAX {
-            format!("{unreadable} updates that cannot be read, and {surplus} more")
-        } else if edits > EDITS_MAX {
-            format!("{edits} edits, and {surplus} more updates")
-        } else if surplus > 0 {
-            format!("{} updates", updates.len() + surplus)
+        let Self { updates, edits, invalid, excess, .. } = self;
+        let found = if invalid > MAX_INVALID_UPDATES {
+            format!("{invalid} updates that cannot be read, and {excess} more")
+        } else if edits > MAX_EDITS {
+            format!("{edits} edits, and {excess} more updates")
+        } else if excess > 0 {
+            format!("{} updates", updates.len() + excess)
         } else {
             return Ok(CostBody::Array(updates));
         };
-        let mut faults = Faults::default();
+        let mut errors = FieldErrors::default();
         let expected = format!(
-            "at most {UPDATES_MAX} updates with {EDITS_MAX} edits in all, of which {UNREADABLE_MAX} \
+            "at most {MAX_UPDATES} updates with {MAX_EDITS} edits in all, of which {MAX_INVALID_UPDATES} \
              may be unreadable"
         );
-        faults.push(Fault { pointer: String::new(), expected, found });
-        let problem = Problem::of_faults(ProblemKind::InvalidRequest, &faults);
-        Err(problem.with_way_out("send them as a stream of lines (application/x-ndjson)"))
+        errors.push(FieldError { pointer: String::new(), expected, found });
+        let problem = Problem::from_field_errors(ProblemKind::InvalidRequest, &errors);
+        Err(problem.with_hint("send them as a stream of lines (application/x-ndjson)"))
     }
 }
 
@@ -147,15 +147,15 @@ impl Array {
 ///
 /// # Errors
 /// What is kept of the line, and every fault found.
-pub fn read_line(line: &[u8], session: Option<SessionId>) -> ReadUpdate {
-    let unreadable = |problem| Unreadable::boxed(Receipt::default(), problem);
-    let mut reader = JsonReader::new(text_of(line).map_err(unreadable)?, "");
-    let read = CostUpdate::read(&mut reader, session).map_err(|fault| unreadable(fault.into()))?;
-    reader.finish().map_err(|fault| unreadable(fault.into()))?;
-    read
+pub fn read_line(line: &[u8], session: Option<SessionId>) -> ParsedUpdate {
+    let invalid = |problem| InvalidUpdate::boxed(Receipt::default(), problem);
+    let mut reader = JsonReader::new(decode_utf8(line).map_err(invalid)?, "");
+    let parsed = CostUpdate::read(&mut reader, session).map_err(|error| invalid(error.into()))?;
+    reader.finish().map_err(|error| invalid(error.into()))?;
+    parsed
 }
 
-fn text_of(body: &[u8]) -> Result<&str, Problem> {
+fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
     std::str::from_utf8(body).map_err(|error| {
         let detail = format!("the text is not UTF-8 from byte {} on", error.valid_up_to());
         Problem::new(ProblemKind::MalformedBody, detail)
@@ -166,7 +166,7 @@ fn text_of(body: &[u8]) -> Result<&str, Problem> {
 mod tests {
     use super::*;
 
-    fn updates(body: &str) -> Vec<ReadUpdate> {
+    fn updates(body: &str) -> Vec<ParsedUpdate> {
         match read_body(body.as_bytes(), Some(SessionId::from_random_bits(1))).unwrap() {
             CostBody::Array(updates) => updates,
             CostBody::One(update) => panic!("{update:?}"),
@@ -174,26 +174,26 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_of_one_update_of_an_array_leaves_the_others_alone() {
+    fn invalid_update_does_not_affect_rest_of_array() {
         let edit = r#"{"delta_costs": {"indices": [1], "values": [2]}}"#;
-        let wrong = r#"{"delta_costs": {"indices": [1, -1], "values": [2]}}"#;
-        let read = updates(&format!("[{edit}, {wrong}, 7, {edit}]"));
-        assert!(read[0].is_ok() && read[3].is_ok());
-        let pointers = |read: &ReadUpdate| -> Vec<String> {
-            let errors = &read.as_ref().unwrap_err().problem.errors;
+        let invalid = r#"{"delta_costs": {"indices": [1, -1], "values": [2]}}"#;
+        let parsed = updates(&format!("[{edit}, {invalid}, 7, {edit}]"));
+        assert!(parsed[0].is_ok() && parsed[3].is_ok());
+        let pointers = |parsed: &ParsedUpdate| -> Vec<String> {
+            let errors = &parsed.as_ref().unwrap_err().problem.errors;
             errors.iter().map(|entry| entry.pointer.clone()).collect()
         };
-        assert_eq!(pointers(&read[1]), ["/1/delta_costs/indices/1", "/1/delta_costs/values"]);
-        assert_eq!(pointers(&read[2]), ["/2"]);
+        assert_eq!(pointers(&parsed[1]), ["/1/delta_costs/indices/1", "/1/delta_costs/values"]);
+        assert_eq!(pointers(&parsed[2]), ["/2"]);
     }
 
     #[test]
-    fn an_array_may_hold_so_many_updates_and_no_more() {
+    fn array_length_is_limited() {
         let array =
             |updates: usize| format!("[{}]", vec![r#"{"matrix_updates":[]}"#; updates].join(","));
-        assert_eq!(updates(&array(UPDATES_MAX)).len(), UPDATES_MAX);
+        assert_eq!(updates(&array(MAX_UPDATES)).len(), MAX_UPDATES);
         assert_eq!(updates("[]").len(), 0);
-        let problem = read_body(array(UPDATES_MAX + 1).as_bytes(), None).unwrap_err();
+        let problem = read_body(array(MAX_UPDATES + 1).as_bytes(), None).unwrap_err();
         assert_eq!(problem.kind, ProblemKind::InvalidRequest);
     }
 }

@@ -23,7 +23,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_with_units_are_durations_and_nothing_else_is() {
+    fn accepts_only_non_negative_numbers_with_units() {
         check("250ms", Some(Duration::from_millis(250)));
         check("1.5s", Some(Duration::from_millis(1_500)));
         check("2m", Some(Duration::from_secs(120)));

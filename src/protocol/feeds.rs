@@ -4,12 +4,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{FeedName, FeedPosition};
-use crate::protocol::json::{JsonReader, Malformed};
+use crate::protocol::json::{JsonReader, SyntaxError};
 
 /// Most feeds that one session follows.
-pub const FOLLOWED_MAX: usize = 8;
+pub const MAX_FEEDS_PER_SESSION: usize = 8;
 /// Most edits of an update of a feed: about 1 MB in its log.
-pub const FEED_EDITS_MAX: usize = 1 << 15;
+pub const MAX_FEED_EDITS: usize = 1 << 15;
 
 /// How far a session has read a feed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -26,14 +26,16 @@ pub struct FeedCursor {
 ///
 /// # Errors
 /// The text is no JSON.
-pub fn read_feed(reader: &mut JsonReader<'_>) -> Result<Option<FeedName>, Malformed> {
+pub fn read_feed(reader: &mut JsonReader<'_>) -> Result<Option<FeedName>, SyntaxError> {
     let found = reader.describe()?;
     let Some(text) = reader.string("the name of a feed")? else { return Ok(None) };
     let name = FeedName::new(&text);
     if name.is_none() {
-        let most = FeedName::BYTES_MAX;
-        reader
-            .fault(format!("a name of 1 to {most} ASCII letters, digits, `_`, `-` or `.`"), found);
+        let max_bytes = FeedName::MAX_LEN;
+        reader.push_error(
+            format!("a name of 1 to {max_bytes} ASCII letters, digits, `_`, `-` or `.`"),
+            found,
+        );
     }
     Ok(name)
 }
@@ -46,18 +48,18 @@ pub fn read_feed(reader: &mut JsonReader<'_>) -> Result<Option<FeedName>, Malfor
 pub fn read_feeds(
     reader: &mut JsonReader<'_>,
     cursors: &mut Vec<FeedCursor>,
-) -> Result<(), Malformed> {
-    let is_in_address = reader.pointer().starts_with('?');
-    if !is_in_address {
+) -> Result<(), SyntaxError> {
+    let is_in_query = reader.pointer().starts_with('?');
+    if !is_in_query {
         cursors.clear();
     }
     let followed = cursors.len();
     // A name that comes twice is followed once. It counts twice towards the limit, as in the schema.
-    let mut add = |reader: &mut JsonReader<'_>, before: usize| {
+    let mut add = |reader: &mut JsonReader<'_>, count: usize| {
         match read_feed(reader)? {
             None => {}
-            Some(_) if before >= FOLLOWED_MAX => {
-                reader.fault(format!("at most {FOLLOWED_MAX} feeds"), "one more")
+            Some(_) if count >= MAX_FEEDS_PER_SESSION => {
+                reader.push_error(format!("at most {MAX_FEEDS_PER_SESSION} feeds"), "one more")
             }
             Some(feed) if cursors.iter().any(|it| it.feed == feed) => {}
             Some(feed) => {
@@ -66,7 +68,7 @@ pub fn read_feeds(
         }
         Ok(())
     };
-    match is_in_address {
+    match is_in_query {
         true => add(reader, followed),
         false => reader.array("an array of names of feeds", add).map(drop),
     }

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Correction, EngineName};
-use weir_solver::{MethodName, PreconditionerName, StatedBound};
+use weir_solver::advanced::{Correction, Strategy};
+use weir_solver::{ErrorBound, MethodName, PreconditionerName};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
-use crate::policy::correcting::Cause;
-use crate::protocol::accuracy::{AccuracyFields, ErrorBound};
+use crate::policy::correction::Cause;
+use crate::protocol::accuracy::{AccuracyFields, ErrorBoundDef};
 use crate::protocol::certification::SwarmConsensus;
 use crate::protocol::json::{finite, is_default};
 use crate::protocol::problem::{ProblemKind, ProblemType};
@@ -40,7 +40,7 @@ pub struct Frame {
 
 impl Frame {
     /// Entries of `x` that an update carries.
-    pub fn update_entries(&self) -> usize {
+    pub fn update_entry_count(&self) -> usize {
         self.update().map_or(0, |update| update.x_partial.indices.len())
     }
 
@@ -64,7 +64,7 @@ pub enum FrameBody {
     CostsAccepted(CostsAccepted),
     MethodChanged(MethodChanged),
     /// A session that had gone astray was brought back.
-    Correction(Box<CorrectionMade>),
+    Correction(Box<CorrectionApplied>),
     ConvergenceSignal(ConvergenceSignal),
     /// Rows of a state were looked at afresh.
     VerificationResult(Box<VerificationResult>),
@@ -153,12 +153,12 @@ pub struct Gap {
 
 impl CostsAccepted {
     /// Itself as a part of a later one.
-    pub fn replaced(self) -> Self {
+    pub fn into_skipped(self) -> Self {
         Self { skipped: self.skipped + 1, ..self }
     }
 
     /// Both together.
-    pub fn and(self, later: Self) -> Self {
+    pub fn merge(self, later: Self) -> Self {
         Self {
             updates: self.updates + later.updates,
             costs: self.costs + later.costs,
@@ -224,18 +224,18 @@ pub struct IterationUpdate {
     pub performance: Performance,
     /// What a live session adds.
     #[serde(flatten)]
-    pub live: Option<LiveUpdate>,
+    pub live: Option<LiveStatus>,
     /// In a session that validators certify.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarm_consensus: Option<SwarmConsensus>,
     /// What the last check found, once there was one.
     #[serde(flatten)]
-    pub verification: Option<LastCheck>,
+    pub verification: Option<LastVerification>,
 }
 
 /// What an update says of the last check before it.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct LastCheck {
+pub struct LastVerification {
     /// It verified its state, and the state of this update meets its tolerance too.
     pub verified: bool,
     #[serde(rename = "verification_score")]
@@ -247,16 +247,16 @@ pub struct LastCheck {
 
 /// What a state of a live session says of the work that led to it and of its error.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct LiveUpdate {
+pub struct LiveStatus {
     /// Whether the state meets its tolerance at its `system_version`.
     pub converged: bool,
     /// The latest version of the system that the state is known to solve; none where that is unknown.
     #[serde(flatten)]
     pub settled: Option<SettledVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub strategy: Option<EngineUpdate>,
-    #[serde(with = "ErrorBound")]
-    pub error_bound: StatedBound,
+    pub strategy: Option<StrategyStats>,
+    #[serde(with = "ErrorBoundDef")]
+    pub error_bound: ErrorBound,
 }
 
 /// A version of the system at which a state meets its tolerance. It is the frame's `system_version` where
@@ -272,8 +272,8 @@ pub struct SettledVersion {
 
 /// Who worked since the last update.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct EngineUpdate {
-    pub name: EngineName,
+pub struct StrategyStats {
+    pub name: Strategy,
     /// What the work was foreseen to take, and what it took.
     pub predicted_ms: f64,
     pub elapsed_ms: f64,
@@ -302,7 +302,7 @@ pub struct XPartial {
     /// a lossless stream. Sent to other nodes, but not to clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(skip)]
-    pub before: Vec<f64>,
+    pub previous: Vec<f64>,
 }
 
 impl XPartial {
@@ -310,16 +310,16 @@ impl XPartial {
     /// the first of them. O(k log k) for k entries in all.
     pub fn merged<'a>(parts: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut by_index: BTreeMap<u32, (f64, Option<f64>)> = BTreeMap::new();
-        for Self { indices, values, before } in parts {
-            let before = before.iter().copied().map(Some).chain(std::iter::repeat(None));
-            for ((&index, &value), before) in indices.iter().zip(values).zip(before) {
-                by_index.entry(index).or_insert((value, before)).0 = value;
+        for Self { indices, values, previous } in parts {
+            let previous = previous.iter().copied().map(Some).chain(std::iter::repeat(None));
+            for ((&index, &value), previous) in indices.iter().zip(values).zip(previous) {
+                by_index.entry(index).or_insert((value, previous)).0 = value;
             }
         }
         let indices = by_index.keys().copied().collect();
         let values = by_index.values().map(|entry| entry.0).collect();
-        let before = by_index.values().filter_map(|entry| entry.1).collect();
-        Self { indices, values, before }
+        let previous = by_index.values().filter_map(|entry| entry.1).collect();
+        Self { indices, values, previous }
     }
 }
 
@@ -347,7 +347,7 @@ pub struct MethodChanged {
 
 /// What was done about a session that had gone astray, why, and what it came to.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct CorrectionMade {
+pub struct CorrectionApplied {
     pub iteration: u64,
     pub cause: CorrectionCause,
     pub action: Correction,
@@ -520,7 +520,7 @@ pub enum EndReason {
 
 impl EndReason {
     /// Ends that a limit or a client brings about, in a sentence.
-    pub fn sentence(self) -> String {
+    pub fn description(self) -> String {
         let text = match self {
             Self::TimeBudget => "the time budget is spent",
             Self::Expired => "the session reached its longest duration",

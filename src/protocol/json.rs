@@ -4,15 +4,15 @@
 //! The reader is our own for three reasons: arrays go straight into vectors, floats are exact, and one answer names
 //! several faults. Its tests read the same texts with serde_json and compare.
 
-mod fault;
+mod array;
+mod error;
 mod field;
-mod list;
 mod number;
 mod reader;
 mod string;
 mod writer;
 
-pub use fault::{Fault, Faults, Malformed};
+pub use error::{FieldError, FieldErrors, SyntaxError};
 pub use field::{finite, is_default};
-pub use reader::{JsonReader, Kind};
+pub use reader::{JsonReader, ValueKind};
 pub use writer::{JsonObject, to_vec, write_f64, write_string, write_u64};

@@ -25,13 +25,13 @@ pub struct SigningKey(ed25519_dalek::SigningKey);
 
 /// Why a text is no key, signature or digest. The text is not repeated: it may be a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum KeyFault {
+pub enum KeyError {
     #[error("expected {expected} hexadecimal digits, found {found}")]
     Length { expected: usize, found: usize },
     #[error("expected hexadecimal digits, found {0:?}")]
-    NoDigit(char),
+    InvalidDigit(char),
     #[error("expected an Ed25519 public key, found no point of the curve")]
-    NoPoint,
+    NotOnCurve,
     #[error("expected an Ed25519 public key, found a point for which anybody can sign")]
     Weak,
 }
@@ -42,7 +42,7 @@ impl SigningKey {
         Self(ed25519_dalek::SigningKey::from_bytes(&secret))
     }
 
-    pub fn public(&self) -> VerifyingKey {
+    pub fn verifying_key(&self) -> VerifyingKey {
         VerifyingKey(self.0.verifying_key())
     }
 
@@ -53,17 +53,18 @@ impl SigningKey {
 }
 
 impl VerifyingKey {
-    pub fn has_signed(&self, message: &[u8], signature: &Signature) -> bool {
+    pub fn verify(&self, message: &[u8], signature: &Signature) -> bool {
         self.0.verify_strict(message, &ed25519_dalek::Signature::from_bytes(&signature.0)).is_ok()
     }
 }
 
 impl TryFrom<Hex<32>> for VerifyingKey {
-    type Error = KeyFault;
+    type Error = KeyError;
 
-    fn try_from(Hex(bytes): Hex<32>) -> Result<Self, KeyFault> {
-        let key = ed25519_dalek::VerifyingKey::from_bytes(&bytes).map_err(|_| KeyFault::NoPoint)?;
-        if key.is_weak() { Err(KeyFault::Weak) } else { Ok(Self(key)) }
+    fn try_from(Hex(bytes): Hex<32>) -> Result<Self, KeyError> {
+        let key =
+            ed25519_dalek::VerifyingKey::from_bytes(&bytes).map_err(|_| KeyError::NotOnCurve)?;
+        if key.is_weak() { Err(KeyError::Weak) } else { Ok(Self(key)) }
     }
 }
 
@@ -74,18 +75,18 @@ impl From<VerifyingKey> for Hex<32> {
 }
 
 impl<const N: usize> FromStr for Hex<N> {
-    type Err = KeyFault;
+    type Err = KeyError;
 
-    fn from_str(text: &str) -> Result<Self, KeyFault> {
+    fn from_str(text: &str) -> Result<Self, KeyError> {
         let mut bytes = [0; N];
-        for (at, letter) in text.chars().enumerate() {
-            let digit = letter.to_digit(16).ok_or(KeyFault::NoDigit(letter))?;
-            if let Some(byte) = bytes.get_mut(at / 2) {
+        for (index, c) in text.chars().enumerate() {
+            let digit = c.to_digit(16).ok_or(KeyError::InvalidDigit(c))?;
+            if let Some(byte) = bytes.get_mut(index / 2) {
                 *byte = *byte << 4 | digit as u8;
             }
         }
         let (expected, found) = (2 * N, text.len());
-        if found == expected { Ok(Self(bytes)) } else { Err(KeyFault::Length { expected, found }) }
+        if found == expected { Ok(Self(bytes)) } else { Err(KeyError::Length { expected, found }) }
     }
 }
 
@@ -102,8 +103,8 @@ impl<const N: usize> fmt::Debug for Hex<N> {
 }
 
 impl<const N: usize> Serialize for Hex<N> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        out.collect_str(self)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 
@@ -122,7 +123,7 @@ impl<const N: usize> JsonSchema for Hex<N> {
 }
 
 impl<'de, const N: usize> Deserialize<'de> for Hex<N> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        String::deserialize(from)?.parse().map_err(de::Error::custom)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
     }
 }

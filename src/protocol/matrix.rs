@@ -2,15 +2,15 @@
 //! says. Whether they are a matrix is checked where they are assembled; this file knows where in the
 //! request each of them stood.
 
-use weir_solver::advanced::{MatrixArrays, SystemFault, SystemMember};
+use weir_solver::advanced::{MatrixArrays, SystemError, SystemField};
 
-use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
+use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
 
 const FORMATS: [&str; 4] = ["csr", "csc", "coo", "dense"];
-pub(super) const MATRIX_MEMBERS: [&str; 5] = ["rows", "cols", "nnz", "data", "format"];
-pub(super) const ARRAYS: [&str; 5] =
+pub(super) const MATRIX_FIELDS: [&str; 5] = ["rows", "cols", "nnz", "data", "format"];
+pub(super) const ARRAY_FIELDS: [&str; 5] =
     ["values", "row_indices", "col_indices", "row_pointers", "col_pointers"];
 const EXPECTED_ARRAYS: &str = "`values` with `row_indices` and `col_pointers` (compressed columns), with \
      `col_indices` and `row_pointers` (compressed rows) or with `row_indices` and `col_indices` \
@@ -22,12 +22,12 @@ pub struct MatrixRequest {
     pub rows: usize,
     pub cols: usize,
     pub arrays: MatrixArrays,
-    pub places: MatrixPlaces,
+    pub pointers: MatrixPointers,
 }
 
 /// Where in the request the members of a system stood.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MatrixPlaces {
+pub struct MatrixPointers {
     /// JSON pointer to the object that holds the arrays.
     arrays: String,
     /// JSON pointer to the values.
@@ -37,9 +37,9 @@ pub struct MatrixPlaces {
     vector: String,
 }
 
-impl MatrixPlaces {
+impl MatrixPointers {
     /// The places of a system whose matrix and vector came as files of their own.
-    pub fn of_files() -> Self {
+    pub fn for_files() -> Self {
         Self {
             arrays: "matrix".to_owned(),
             values: "matrix".to_owned(),
@@ -49,25 +49,25 @@ impl MatrixPlaces {
     }
 
     /// The fault with the JSON pointer to what it is about.
-    pub fn locate(&self, fault: SystemFault) -> Fault {
-        let SystemFault { member, index, expected, found } = fault;
-        let member_at = match member {
-            SystemMember::Rows | SystemMember::Cols => format!("/matrix/{}", member.as_str()),
-            SystemMember::Values => self.values.clone(),
-            SystemMember::RowIndices
-            | SystemMember::ColIndices
-            | SystemMember::RowPointers
-            | SystemMember::ColPointers => format!("{}/{}", self.arrays, member.as_str()),
-            SystemMember::Rhs => self.vector.clone(),
+    pub fn locate(&self, error: SystemError) -> FieldError {
+        let SystemError { field, index, expected, found } = error;
+        let field_pointer = match field {
+            SystemField::Rows | SystemField::Cols => format!("/matrix/{}", field.as_str()),
+            SystemField::Values => self.values.clone(),
+            SystemField::RowIndices
+            | SystemField::ColIndices
+            | SystemField::RowPointers
+            | SystemField::ColPointers => format!("{}/{}", self.arrays, field.as_str()),
+            SystemField::Rhs => self.vector.clone(),
         };
         let pointer = match (index, self.nested_cols) {
-            (None, _) => member_at,
-            (Some(index), Some(cols)) if member == SystemMember::Values => {
-                format!("{member_at}/{}/{}", index / cols.max(1), index % cols.max(1))
+            (None, _) => field_pointer,
+            (Some(index), Some(cols)) if field == SystemField::Values => {
+                format!("{field_pointer}/{}/{}", index / cols.max(1), index % cols.max(1))
             }
-            (Some(index), _) => format!("{member_at}/{index}"),
+            (Some(index), _) => format!("{field_pointer}/{index}"),
         };
-        Fault { pointer, expected, found }
+        FieldError { pointer, expected, found }
     }
 }
 
@@ -76,27 +76,27 @@ impl MatrixPlaces {
 pub fn read_matrix(
     reader: &mut JsonReader<'_>,
     warnings: &mut Vec<Warning>,
-) -> Result<Option<MatrixRequest>, Malformed> {
-    let mut members = Members::default();
-    if reader.peek()? == Kind::Array {
-        if reader.peek_first_item()? != Some(Kind::Array) {
-            reader.wrong("a matrix object, or at least one row of numbers")?;
+) -> Result<Option<MatrixRequest>, SyntaxError> {
+    let mut fields = Fields::default();
+    if reader.peek()? == ValueKind::Array {
+        if reader.peek_first_item()? != Some(ValueKind::Array) {
+            reader.type_mismatch("a matrix object, or at least one row of numbers")?;
             return Ok(None);
         }
-        members.read_dense(reader)?;
+        fields.read_dense(reader)?;
     } else {
         let is_object = reader.object("a matrix object or an array of rows", |reader, name| {
-            members.read(reader, name, warnings)
+            fields.read(reader, name, warnings)
         })?;
         if !is_object {
             return Ok(None);
         }
     }
-    Ok(members.resolve(reader, warnings))
+    Ok(fields.resolve(reader, warnings))
 }
 
 #[derive(Default)]
-struct Members {
+struct Fields {
     rows: Option<u64>,
     cols: Option<u64>,
     nnz: Option<u64>,
@@ -107,7 +107,7 @@ struct Members {
     row_pointers: Option<Vec<u32>>,
     col_pointers: Option<Vec<u32>>,
     /// A member had the wrong type; what is missing because of it is not a second fault.
-    broken: bool,
+    has_type_error: bool,
 }
 
 /// The values of a matrix as they came.
@@ -118,7 +118,7 @@ enum Values {
     },
     /// As an array of rows, whose first has `cols` numbers.
     Rows {
-        kept: DenseRows,
+        dense: DenseRows,
         pointer: String,
         cols: usize,
     },
@@ -135,7 +135,7 @@ struct DenseRows {
 
 impl DenseRows {
     /// Reads one row and returns how many numbers it has, zeros included.
-    fn read_row(&mut self, reader: &mut JsonReader<'_>) -> Result<Option<usize>, Malformed> {
+    fn read_row(&mut self, reader: &mut JsonReader<'_>) -> Result<Option<usize>, SyntaxError> {
         let Self { ends, col_indices, values } = self;
         let count = reader.nonzeros(|col, value| {
             // What no index can name is beyond the largest order, so that its row is refused.
@@ -144,7 +144,7 @@ impl DenseRows {
         })?;
         match u32::try_from(values.len()) {
             Ok(end) => ends.push(end),
-            Err(_) => reader.fault("at most 4294967295 nonzeros", "more"),
+            Err(_) => reader.push_error("at most 4294967295 nonzeros", "more"),
         }
         Ok(count)
     }
@@ -166,35 +166,35 @@ impl DenseRows {
     }
 }
 
-impl Members {
+impl Fields {
     fn read(
         &mut self,
         reader: &mut JsonReader<'_>,
         name: &str,
         warnings: &mut Vec<Warning>,
-    ) -> Result<(), Malformed> {
-        const COUNT: std::ops::RangeInclusive<u64> = 0..=u32::MAX as u64;
+    ) -> Result<(), SyntaxError> {
+        const DIMENSION_RANGE: std::ops::RangeInclusive<u64> = 0..=u32::MAX as u64;
         match name {
-            "rows" => self.rows = reader.integer(COUNT)?,
-            "cols" => self.cols = reader.integer(COUNT)?,
+            "rows" => self.rows = reader.integer(DIMENSION_RANGE)?,
+            "cols" => self.cols = reader.integer(DIMENSION_RANGE)?,
             "nnz" if reader.null()? => {}
             "nnz" => self.nnz = reader.integer(0..=u64::MAX)?,
             "format" if reader.null()? => {}
             "format" => self.format = reader.string("a format name")?.map(|text| text.into_owned()),
-            "data" if reader.peek()? == Kind::Array => self.read_dense(reader)?,
+            "data" if reader.peek()? == ValueKind::Array => self.read_dense(reader)?,
             "data" => {
                 let is_object = reader.object("the matrix arrays", |reader, name| {
                     self.read_array(reader, name, warnings)
                 })?;
-                self.broken |= !is_object;
+                self.has_type_error |= !is_object;
             }
             _ => {
-                warnings.push(unknown_member(reader, name, &MATRIX_MEMBERS));
+                warnings.push(unknown_field_warning(reader, name, &MATRIX_FIELDS));
                 reader.skip()?;
             }
         }
-        self.broken |= matches!(name, "rows" if self.rows.is_none());
-        self.broken |= matches!(name, "cols" if self.cols.is_none());
+        self.has_type_error |= matches!(name, "rows" if self.rows.is_none());
+        self.has_type_error |= matches!(name, "cols" if self.cols.is_none());
         Ok(())
     }
 
@@ -203,7 +203,7 @@ impl Members {
         reader: &mut JsonReader<'_>,
         name: &str,
         warnings: &mut Vec<Warning>,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), SyntaxError> {
         let slot = match name {
             "values" => return self.read_dense(reader),
             "row_indices" => &mut self.row_indices,
@@ -211,36 +211,36 @@ impl Members {
             "row_pointers" => &mut self.row_pointers,
             "col_pointers" => &mut self.col_pointers,
             _ => {
-                warnings.push(unknown_member(reader, name, &ARRAYS));
+                warnings.push(unknown_field_warning(reader, name, &ARRAY_FIELDS));
                 return reader.skip();
             }
         };
         *slot = reader.indices()?;
-        self.broken |= slot.is_none();
+        self.has_type_error |= slot.is_none();
         Ok(())
     }
 
     /// Reads values: an array of numbers, or of rows of one length.
-    fn read_dense(&mut self, reader: &mut JsonReader<'_>) -> Result<(), Malformed> {
+    fn read_dense(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         let pointer = reader.pointer().to_owned();
-        if reader.peek_first_item()? != Some(Kind::Array) {
+        if reader.peek_first_item()? != Some(ValueKind::Array) {
             self.values = reader.numbers()?.map(|list| Values::Flat { list, pointer });
-            self.broken |= self.values.is_none();
+            self.has_type_error |= self.values.is_none();
             return Ok(());
         }
-        let (mut kept, mut cols) = (DenseRows::default(), 0);
+        let (mut dense, mut cols) = (DenseRows::default(), 0);
         reader.array("an array of rows", |reader, row| {
-            let Some(count) = kept.read_row(reader)? else { return Ok(()) };
+            let Some(count) = dense.read_row(reader)? else { return Ok(()) };
             if row == 0 {
                 cols = count;
-                kept.reserve_square(cols, reader.bytes_left());
+                dense.reserve_square(cols, reader.bytes_left());
             } else if count != cols {
                 let expected = format!("{cols} numbers, as in the first row");
-                reader.fault(expected, format!("{count} numbers"));
+                reader.push_error(expected, format!("{count} numbers"));
             }
             Ok(())
         })?;
-        self.values = Some(Values::Rows { kept, pointer, cols });
+        self.values = Some(Values::Rows { dense, pointer, cols });
         Ok(())
     }
 
@@ -250,50 +250,56 @@ impl Members {
         warnings: &mut Vec<Warning>,
     ) -> Option<MatrixRequest> {
         let pointer = reader.pointer().to_owned();
-        let missing = |faults: &mut Faults, member: &str, expected: &str| {
-            let pointer = format!("{pointer}/{member}");
-            faults.push(Fault { pointer, expected: expected.into(), found: "nothing".into() });
+        let report_missing = |errors: &mut FieldErrors, field: &str, expected: &str| {
+            let pointer = format!("{pointer}/{field}");
+            errors.push(FieldError { pointer, expected: expected.into(), found: "nothing".into() });
         };
-        if let Some(Values::Rows { kept, cols, .. }) = &self.values {
-            let (rows, cols) = (kept.ends.len(), *cols);
-            self.check_nested_size(&pointer, rows, cols, &mut reader.faults);
+        if let Some(Values::Rows { dense, cols, .. }) = &self.values {
+            let (rows, cols) = (dense.ends.len(), *cols);
+            self.check_nested_size(&pointer, rows, cols, &mut reader.errors);
         }
-        if !self.broken {
-            for (member, value) in [("rows", self.rows), ("cols", self.cols)] {
+        if !self.has_type_error {
+            for (field, value) in [("rows", self.rows), ("cols", self.cols)] {
                 if value.is_none() {
-                    missing(&mut reader.faults, member, "the number of rows or columns");
+                    report_missing(&mut reader.errors, field, "the number of rows or columns");
                 }
             }
         }
-        let (format, arrays, places) = self.arrays(&pointer, &mut reader.faults)?;
+        let (format, arrays, pointers) = self.take_arrays(&pointer, &mut reader.errors)?;
         self.check_format(&pointer, format, warnings);
-        self.check_nnz(&pointer, &arrays, places.nested_cols, &mut reader.faults);
+        self.check_nnz(&pointer, &arrays, pointers.nested_cols, &mut reader.errors);
         let (rows, cols) = (self.rows? as usize, self.cols? as usize);
-        Some(MatrixRequest { rows, cols, arrays, places })
+        Some(MatrixRequest { rows, cols, arrays, pointers })
     }
 
     /// Nested rows know their own size; a stated one must agree.
-    fn check_nested_size(&mut self, pointer: &str, rows: usize, cols: usize, faults: &mut Faults) {
-        let sides = [("rows", &mut self.rows, rows), ("cols", &mut self.cols, cols)];
-        for (member, stated, counted) in sides {
-            let counted = counted as u64;
-            match *stated {
-                Some(stated) if stated != counted => faults.push(Fault {
-                    pointer: format!("{pointer}/{member}"),
-                    expected: format!("{counted}, as the dense rows have"),
-                    found: stated.to_string(),
+    fn check_nested_size(
+        &mut self,
+        pointer: &str,
+        rows: usize,
+        cols: usize,
+        errors: &mut FieldErrors,
+    ) {
+        let dimensions = [("rows", &mut self.rows, rows), ("cols", &mut self.cols, cols)];
+        for (field, declared, actual) in dimensions {
+            let actual = actual as u64;
+            match *declared {
+                Some(declared) if declared != actual => errors.push(FieldError {
+                    pointer: format!("{pointer}/{field}"),
+                    expected: format!("{actual}, as the dense rows have"),
+                    found: declared.to_string(),
                 }),
-                _ => *stated = Some(counted),
+                _ => *declared = Some(actual),
             }
         }
     }
 
     /// Decides by the names which form it is.
-    fn arrays(
+    fn take_arrays(
         &mut self,
         pointer: &str,
-        faults: &mut Faults,
-    ) -> Option<(&'static str, MatrixArrays, MatrixPlaces)> {
+        errors: &mut FieldErrors,
+    ) -> Option<(&'static str, MatrixArrays, MatrixPointers)> {
         let names: Vec<String> = [
             ("row_indices", self.row_indices.is_some()),
             ("col_indices", self.col_indices.is_some()),
@@ -304,30 +310,30 @@ impl Members {
         .filter(|(_, given)| *given)
         .map(|(name, _)| format!("`{name}`"))
         .collect();
-        if self.broken {
+        if self.has_type_error {
             return None;
         }
         let Some(values) = self.values.take() else {
-            faults.push(Fault {
+            errors.push(FieldError {
                 pointer: format!("{pointer}/data/values"),
                 expected: EXPECTED_ARRAYS.into(),
                 found: "no `values`".into(),
             });
             return None;
         };
-        let places = |values, nested_cols| MatrixPlaces {
+        let pointers = |values, nested_cols| MatrixPointers {
             arrays: format!("{pointer}/data"),
             values,
             nested_cols,
             vector: "/vector".to_owned(),
         };
-        let (values, at) = match values {
+        let (values, values_pointer) = match values {
             Values::Flat { list, pointer } => (list, pointer),
-            Values::Rows { kept, pointer, cols } if names.is_empty() => {
-                return Some(("dense", kept.into_arrays(), places(pointer, Some(cols))));
+            Values::Rows { dense, pointer, cols } if names.is_empty() => {
+                return Some(("dense", dense.into_arrays(), pointers(pointer, Some(cols))));
             }
             Values::Rows { .. } => {
-                faults.push(Fault {
+                errors.push(FieldError {
                     pointer: format!("{pointer}/data"),
                     expected: EXPECTED_ARRAYS.into(),
                     found: format!("{} and dense rows", names.join(" and ")),
@@ -335,7 +341,7 @@ impl Members {
                 return None;
             }
         };
-        let (format, arrays) = match (
+        let (format, take_arrays) = match (
             self.row_indices.take(),
             self.col_indices.take(),
             self.row_pointers.take(),
@@ -352,7 +358,7 @@ impl Members {
                 ("coo", MatrixArrays::Coordinates { row_indices, col_indices, values })
             }
             _ => {
-                faults.push(Fault {
+                errors.push(FieldError {
                     pointer: format!("{pointer}/data"),
                     expected: EXPECTED_ARRAYS.into(),
                     found: names.join(" and "),
@@ -360,19 +366,21 @@ impl Members {
                 return None;
             }
         };
-        Some((format, arrays, places(at, None)))
+        Some((format, take_arrays, pointers(values_pointer, None)))
     }
 
     fn check_format(&self, pointer: &str, found: &str, warnings: &mut Vec<Warning>) {
-        let Some(stated) = &self.format else { return };
-        if stated.eq_ignore_ascii_case(found) {
+        let Some(declared) = &self.format else { return };
+        if declared.eq_ignore_ascii_case(found) {
             return;
         }
-        let shown: String = stated.chars().take(20).collect();
-        let known = FORMATS.iter().any(|format| stated.eq_ignore_ascii_case(format));
-        let doubt = if known { "contradicts the arrays" } else { "is not a format known here" };
-        let detail =
-            format!("`{shown}` {doubt}; they were read by their names, as {}", words(found));
+        let shown: String = declared.chars().take(20).collect();
+        let known = FORMATS.iter().any(|format| declared.eq_ignore_ascii_case(format));
+        let reason = if known { "contradicts the arrays" } else { "is not a format known here" };
+        let detail = format!(
+            "`{shown}` {reason}; they were read by their names, as {}",
+            describe_format(found)
+        );
         warnings.push(Warning { pointer: format!("{pointer}/format"), detail });
     }
 
@@ -381,9 +389,9 @@ impl Members {
         pointer: &str,
         arrays: &MatrixArrays,
         nested_cols: Option<usize>,
-        faults: &mut Faults,
+        errors: &mut FieldErrors,
     ) {
-        let Some(stated) = self.nnz else { return };
+        let Some(declared) = self.nnz else { return };
         let (stored, nonzeros) = match arrays {
             MatrixArrays::CompressedRows { values, row_pointers, .. } => {
                 // Of dense rows only the nonzeros were kept.
@@ -396,17 +404,17 @@ impl Members {
                 (values.len(), values.iter().filter(|&&value| value != 0.0).count())
             }
         };
-        if stated != stored as u64 && stated != nonzeros as u64 {
-            faults.push(Fault {
+        if declared != stored as u64 && declared != nonzeros as u64 {
+            errors.push(FieldError {
                 pointer: format!("{pointer}/nnz"),
                 expected: format!("{stored}, the number of `values`"),
-                found: stated.to_string(),
+                found: declared.to_string(),
             });
         }
     }
 }
 
-fn words(format: &str) -> &'static str {
+fn describe_format(format: &str) -> &'static str {
     match format {
         "csr" => "compressed rows (CSR)",
         "csc" => "compressed columns (CSC)",
@@ -416,9 +424,13 @@ fn words(format: &str) -> &'static str {
 }
 
 /// The warning about a member that nobody reads.
-pub fn unknown_member(reader: &JsonReader<'_>, name: &str, known: &[&'static str]) -> Warning {
+pub fn unknown_field_warning(
+    reader: &JsonReader<'_>,
+    name: &str,
+    known: &[&'static str],
+) -> Warning {
     let hint = match closest(name, known) {
-        Some(meant) => format!("; did you mean `{meant}`?"),
+        Some(suggestion) => format!("; did you mean `{suggestion}`?"),
         None => String::new(),
     };
     Warning {

@@ -5,16 +5,16 @@
 
 use std::sync::Arc;
 
-use weir_solver::StatedBound;
+use weir_solver::ErrorBound;
 
 use crate::protocol::frame::{
-    EngineUpdate, Frame, FrameBody, IterationUpdate, LastCheck, LiveUpdate, Performance,
-    SettledVersion, Solution, XPartial,
+    Frame, FrameBody, IterationUpdate, LastVerification, LiveStatus, Performance, SettledVersion,
+    Solution, StrategyStats, XPartial,
 };
 use crate::protocol::json::{JsonObject, write_f64, write_u64};
 
 /// Appends the frame's line, its newline included. A solution of n entries is about 20 n bytes: stream that
-/// with [`FrameText`](crate::protocol::frame_text::FrameText) instead.
+/// with [`FrameEncoder`](crate::protocol::frame_encoder::FrameEncoder) instead.
 pub fn write_line(out: &mut Vec<u8>, frame: &Frame) {
     write_frame(out, frame);
     out.push(b'\n');
@@ -22,7 +22,7 @@ pub fn write_line(out: &mut Vec<u8>, frame: &Frame) {
 
 /// Appends the frame as one JSON object without a line break inside.
 pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
-    let mut object = open(out, frame);
+    let mut object = open_envelope(out, frame);
     match &frame.body {
         FrameBody::SessionOpened(opened) => object.fields(opened),
         FrameBody::Prepared(prepared) => object.fields(prepared),
@@ -48,9 +48,9 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
 
 /// Appends a solution frame up to and without its first entry, as `…,"x":[`.
 pub fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &Solution) {
-    let mut object = open(out, frame);
+    let mut object = open_envelope(out, frame);
     write_solution_fields(&mut object, solution);
-    object.member("x").push(b'[');
+    object.key("x").push(b'[');
 }
 
 /// Writes all fields but `x`.
@@ -67,13 +67,13 @@ pub const SOLUTION_TAIL: &[u8] = b"]}";
 
 /// Appends an update up to and without its first index, as `…,"x_partial":{"indices":[`.
 pub fn write_update_head(out: &mut Vec<u8>, frame: &Frame, update: &IterationUpdate) {
-    let mut object = open(out, frame);
+    let mut object = open_envelope(out, frame);
     object.integer("iteration", update.iteration);
-    JsonObject::open(object.member("x_partial")).member("indices").push(b'[');
+    JsonObject::open(object.key("x_partial")).key("indices").push(b'[');
 }
 
 /// What stands between the last index and the first value of an update.
-pub const UPDATE_MIDDLE: &[u8] = b"],\"values\":[";
+pub const INDICES_VALUES_SEPARATOR: &[u8] = b"],\"values\":[";
 
 /// Appends what follows the last value of an update.
 pub fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
@@ -83,7 +83,7 @@ pub fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
     object.close();
 }
 
-fn open<'a>(out: &'a mut Vec<u8>, frame: &Frame) -> JsonObject<'a> {
+fn open_envelope<'a>(out: &'a mut Vec<u8>, frame: &Frame) -> JsonObject<'a> {
     let Frame { session_id, sequence, timestamp, system_version, body } = frame;
     let mut object = JsonObject::open(out);
     let mut id = [0; 36];
@@ -91,7 +91,7 @@ fn open<'a>(out: &'a mut Vec<u8>, frame: &Frame) -> JsonObject<'a> {
         .plain_text("type", body.type_name().as_bytes())
         .plain_text("session_id", session_id.hyphenated(&mut id))
         .integer("sequence", sequence.0)
-        .plain_text("timestamp", &timestamp.rfc3339())
+        .plain_text("timestamp", &timestamp.to_rfc3339())
         .integer("system_version", system_version.0);
     object
 }
@@ -100,7 +100,7 @@ fn write_update<'o, 'a>(
     object: &'o mut JsonObject<'a>,
     update: &IterationUpdate,
 ) -> &'o mut JsonObject<'a> {
-    let XPartial { indices, values, before: _ } = &update.x_partial;
+    let XPartial { indices, values, previous: _ } = &update.x_partial;
     object.integer("iteration", update.iteration).object("x_partial", |object| {
         object.array("indices", indices, |out, &index| write_u64(out, u64::from(index))).array(
             "values",
@@ -148,24 +148,26 @@ fn write_update_state(object: &mut JsonObject<'_>, update: &IterationUpdate) {
     if let Some(consensus) = swarm_consensus {
         object.value("swarm_consensus", consensus);
     }
-    if let Some(LastCheck { verified, score, checked_version, checked_iteration }) = verification {
+    if let Some(LastVerification { verified, score, checked_version, checked_iteration }) =
+        verification
+    {
         object
-            .flag("verified", *verified)
+            .boolean("verified", *verified)
             .number("verification_score", *score)
             .integer("checked_version", checked_version.0)
             .integer("checked_iteration", *checked_iteration);
     }
 }
 
-fn write_live(object: &mut JsonObject<'_>, live: &LiveUpdate) {
-    let LiveUpdate { converged, settled, strategy, error_bound } = live;
-    object.flag("converged", *converged);
+fn write_live(object: &mut JsonObject<'_>, live: &LiveStatus) {
+    let LiveStatus { converged, settled, strategy, error_bound } = live;
+    object.boolean("converged", *converged);
     if let Some(SettledVersion { version, residual_norm }) = settled {
         object
             .integer("settled_version", version.0)
             .number("settled_residual_norm", *residual_norm);
     }
-    if let Some(EngineUpdate { name, predicted_ms, elapsed_ms, touched_entries }) = strategy {
+    if let Some(StrategyStats { name, predicted_ms, elapsed_ms, touched_entries }) = strategy {
         object.object("strategy", |object| {
             object
                 .text("name", name.as_str())
@@ -174,7 +176,7 @@ fn write_live(object: &mut JsonObject<'_>, live: &LiveUpdate) {
                 .integer("touched_entries", *touched_entries);
         });
     }
-    let StatedBound { kind, absolute, relative } = error_bound;
+    let ErrorBound { kind, absolute, relative } = error_bound;
     object.object("error_bound", |object| {
         object.text("kind", kind.as_str());
         if absolute.is_finite() {

@@ -5,15 +5,15 @@ use std::num::NonZeroU64;
 use std::str::FromStr;
 use std::time::Duration;
 
-use weir_solver::advanced::{OptionFault, XPartialMax};
-use weir_solver::{Options, UnknownName};
+use weir_solver::advanced::{OptionError, PartialXLimit};
+use weir_solver::{Options, ParseNameError};
 
-use crate::policy::announcing::UpdateEvery;
+use crate::policy::publish_interval::UpdateEvery;
 use crate::protocol::feeds::read_feeds;
-use crate::protocol::json::{Fault, JsonReader, Kind, Malformed, write_string};
-use crate::protocol::matrix::unknown_member;
+use crate::protocol::json::{FieldError, JsonReader, SyntaxError, ValueKind, write_string};
+use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::stream_options::{FLUSH_INTERVAL_MAX, StreamOptions, TIME_BUDGET_MAX};
+use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, StreamOptions};
 use crate::protocol::warning::Warning;
 
 /// Every option there is.
@@ -63,7 +63,7 @@ impl Default for RequestOptions {
 
 impl RequestOptions {
     /// Reads the object of options that is next.
-    pub fn read_all(&mut self, reader: &mut JsonReader<'_>) -> Result<(), Malformed> {
+    pub fn read_all(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         if reader.null()? {
             return Ok(());
         }
@@ -71,53 +71,60 @@ impl RequestOptions {
     }
 
     /// Reads the option `name`, whose value is next; `null` leaves the default.
-    pub fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+    pub fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         if reader.null()? {
             return Ok(());
         }
         let Self { solve, stream, warnings } = self;
         match name {
-            "method" => set(&mut solve.method, named(reader)?),
-            "preconditioner" => solve.preconditioner = named(reader)?,
-            "sweep" => set(&mut solve.sweep, named(reader)?),
-            "tolerance" => set(&mut solve.tolerance, reader.number()?),
-            "update_tolerance" => set(&mut solve.update_tolerance, reader.number()?),
-            "damping" => set(&mut solve.damping, reader.number()?),
-            "max_iterations" => set(&mut solve.max_iterations, reader.integer(1..=u64::MAX)?),
+            "method" => set_if_some(&mut solve.method, read_enum(reader)?),
+            "preconditioner" => solve.preconditioner = read_enum(reader)?,
+            "sweep" => set_if_some(&mut solve.sweep, read_enum(reader)?),
+            "tolerance" => set_if_some(&mut solve.tolerance, reader.number()?),
+            "update_tolerance" => set_if_some(&mut solve.update_tolerance, reader.number()?),
+            "damping" => set_if_some(&mut solve.damping, reader.number()?),
+            "max_iterations" => {
+                set_if_some(&mut solve.max_iterations, reader.integer(1..=u64::MAX)?)
+            }
             "restart" => {
-                set(&mut solve.restart, reader.integer(1..=1_000)?.map(|restart| restart as usize));
+                set_if_some(
+                    &mut solve.restart,
+                    reader.integer(1..=1_000)?.map(|restart| restart as usize),
+                );
             }
             "max_memory_bytes" => {
-                set(&mut solve.max_memory_bytes, reader.integer(1..=u64::MAX)?);
+                set_if_some(&mut solve.max_memory_bytes, reader.integer(1..=u64::MAX)?);
             }
-            "time_budget_ms" => stream.time_budget = milliseconds(reader, TIME_BUDGET_MAX)?,
+            "time_budget_ms" => stream.time_budget = read_milliseconds(reader, MAX_TIME_BUDGET)?,
             "flush_interval_ms" => {
-                stream.flush_interval = milliseconds(reader, FLUSH_INTERVAL_MAX)?
+                stream.flush_interval = read_milliseconds(reader, MAX_FLUSH_INTERVAL)?
             }
-            "linger_ms" => stream.linger = milliseconds(reader, TIME_BUDGET_MAX)?,
-            "auto_correction" => set(&mut solve.auto_correction, reader.boolean()?),
-            "include_solution" => set(&mut stream.include_solution, reader.boolean()?),
+            "linger_ms" => stream.linger = read_milliseconds(reader, MAX_TIME_BUDGET)?,
+            "auto_correction" => set_if_some(&mut solve.auto_correction, reader.boolean()?),
+            "include_solution" => set_if_some(&mut stream.include_solution, reader.boolean()?),
             "max_x_partial_entries" => {
-                set(&mut stream.max_x_partial_entries, max_x_partial_entries(reader)?)
+                set_if_some(&mut stream.max_x_partial_entries, read_max_x_partial_entries(reader)?)
             }
-            "update_every" => set(&mut stream.update_every, update_every(reader)?),
+            "update_every" => set_if_some(&mut stream.update_every, read_update_every(reader)?),
             "feeds" => {
                 read_feeds(reader, &mut stream.feeds)?;
                 stream.live |= !stream.feeds.is_empty();
             }
-            "cost_aggregation" => set(&mut stream.cost_aggregation, named(reader)?),
+            "cost_aggregation" => set_if_some(&mut stream.cost_aggregation, read_enum(reader)?),
             "live" => stream.live |= reader.boolean()?.unwrap_or(false),
             "swarm_enabled" => {
-                set(&mut stream.swarm_enabled, reader.boolean()?);
+                set_if_some(&mut stream.swarm_enabled, reader.boolean()?);
                 stream.live |= stream.swarm_enabled;
             }
-            "verification_enabled" => set(&mut stream.verification_enabled, reader.boolean()?),
+            "verification_enabled" => {
+                set_if_some(&mut stream.verification_enabled, reader.boolean()?)
+            }
             "verification_interval" => {
                 let interval = reader.integer(1..=u64::MAX)?.and_then(NonZeroU64::new);
-                set(&mut stream.verification_interval, interval);
+                set_if_some(&mut stream.verification_interval, interval);
             }
             _ => {
-                warnings.push(unknown_member(reader, name, &OPTIONS));
+                warnings.push(unknown_field_warning(reader, name, &OPTIONS));
                 reader.skip()?;
             }
         }
@@ -128,18 +135,19 @@ impl RequestOptions {
     ///
     /// # Errors
     /// A problem that names each unknown parameter and each value out of place.
-    pub fn of_query<'q>(
+    pub fn from_query<'q>(
         pairs: impl IntoIterator<Item = (&'q str, &'q str)>,
     ) -> Result<Self, Problem> {
         let mut options = Self::default();
-        let mut faults = crate::protocol::json::Faults::default();
+        let mut errors = crate::protocol::json::FieldErrors::default();
         for (name, value) in pairs {
             let mut text = value.to_owned();
             let mut reader = JsonReader::new(&text, &format!("?{name}"));
             // `cg` needs no quotes in an address; numbers, `true` and `false` are read as they stand. A
             // parameter that is not meant is left out, so `null` is a word like others.
             // The name of a feed is a word, even if it looks like a number.
-            let has_value = name != "feeds" && reader.peek().is_ok_and(|kind| kind != Kind::Null);
+            let has_value =
+                name != "feeds" && reader.peek().is_ok_and(|kind| kind != ValueKind::Null);
             if !has_value || reader.skip().is_err() || reader.finish().is_err() {
                 let mut quoted = Vec::new();
                 write_string(&mut quoted, value);
@@ -147,30 +155,34 @@ impl RequestOptions {
             }
             let mut reader = JsonReader::new(&text, &format!("?{name}"));
             options.read(&mut reader, name)?;
-            reader.faults.list().iter().for_each(|fault| faults.push(fault.clone()));
+            reader.errors.list().iter().for_each(|error| errors.push(error.clone()));
         }
         for warning in std::mem::take(&mut options.warnings) {
             let Warning { pointer, detail } = warning;
             // In an address nothing is ignored.
             let found = detail.replace(", ignored", "");
-            faults.push(Fault { pointer, expected: "an option".into(), found });
+            errors.push(FieldError { pointer, expected: "an option".into(), found });
         }
-        options.solve.faults().into_iter().for_each(|fault| faults.push(located("?", fault)));
-        if faults.is_empty() {
+        options
+            .solve
+            .errors()
+            .into_iter()
+            .for_each(|error| errors.push(locate_option_error("?", error)));
+        if errors.is_empty() {
             return Ok(options);
         }
-        Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults))
+        Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors))
     }
 }
 
 /// The fault of an option, as a fault of the member `prefix` + name.
-pub fn located(prefix: &str, fault: OptionFault) -> Fault {
-    let OptionFault { member, expected, found } = fault;
-    Fault { pointer: format!("{prefix}{member}"), expected: expected.to_owned(), found }
+pub fn locate_option_error(prefix: &str, error: OptionError) -> FieldError {
+    let OptionError { field, expected, found } = error;
+    FieldError { pointer: format!("{prefix}{field}"), expected: expected.to_owned(), found }
 }
 
 /// The warning about a member of the plan that is accepted, but that nothing acts on yet.
-pub fn not_acted_on(reader: &JsonReader<'_>) -> Warning {
+pub fn unused_field_warning(reader: &JsonReader<'_>) -> Warning {
     Warning {
         pointer: reader.pointer().to_owned(),
         detail: "accepted, but nothing acts on it yet".to_owned(),
@@ -178,60 +190,63 @@ pub fn not_acted_on(reader: &JsonReader<'_>) -> Warning {
 }
 
 /// Keeps the default where the value was a fault.
-fn set<T>(slot: &mut T, value: Option<T>) {
+fn set_if_some<T>(slot: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *slot = value;
     }
 }
 
-fn named<T: FromStr<Err = UnknownName>>(
+fn read_enum<T: FromStr<Err = ParseNameError>>(
     reader: &mut JsonReader<'_>,
-) -> Result<Option<T>, Malformed> {
+) -> Result<Option<T>, SyntaxError> {
     let Some(text) = reader.string("a name")? else { return Ok(None) };
     match text.parse() {
         Ok(value) => Ok(Some(value)),
-        Err(UnknownName { found, expected }) => {
+        Err(ParseNameError { found, expected }) => {
             let found: String = found.chars().take(40).collect();
-            reader.fault(format!("one of {}", expected.join(", ")), format!("`{found}`"));
+            reader.push_error(format!("one of {}", expected.join(", ")), format!("`{found}`"));
             Ok(None)
         }
     }
 }
 
-fn milliseconds(
+fn read_milliseconds(
     reader: &mut JsonReader<'_>,
-    longest: Duration,
-) -> Result<Option<Duration>, Malformed> {
-    Ok(reader.integer(1..=longest.as_millis() as u64)?.map(Duration::from_millis))
+    max: Duration,
+) -> Result<Option<Duration>, SyntaxError> {
+    Ok(reader.integer(1..=max.as_millis() as u64)?.map(Duration::from_millis))
 }
 
-fn max_x_partial_entries(reader: &mut JsonReader<'_>) -> Result<Option<XPartialMax>, Malformed> {
-    if word(reader, "all")? {
-        return Ok(Some(XPartialMax::All));
+fn read_max_x_partial_entries(
+    reader: &mut JsonReader<'_>,
+) -> Result<Option<PartialXLimit>, SyntaxError> {
+    if consume_keyword(reader, "all")? {
+        return Ok(Some(PartialXLimit::All));
     }
-    if reader.peek()? == Kind::Number {
+    if reader.peek()? == ValueKind::Number {
         let limit = reader.integer(0..=u64::from(u32::MAX))?;
-        return Ok(limit.map(|limit| XPartialMax::AtMost(limit as u32)));
+        return Ok(limit.map(|limit| PartialXLimit::AtMost(limit as u32)));
     }
-    reader.wrong("a number of entries, or \"all\"")?;
+    reader.type_mismatch("a number of entries, or \"all\"")?;
     Ok(None)
 }
 
-fn update_every(reader: &mut JsonReader<'_>) -> Result<Option<UpdateEvery>, Malformed> {
-    if word(reader, "auto")? {
+fn read_update_every(reader: &mut JsonReader<'_>) -> Result<Option<UpdateEvery>, SyntaxError> {
+    if consume_keyword(reader, "auto")? {
         return Ok(Some(UpdateEvery::Auto));
     }
-    if reader.peek()? == Kind::Number {
+    if reader.peek()? == ValueKind::Number {
         let every = reader.integer(1..=u64::MAX)?.and_then(NonZeroU64::new);
         return Ok(every.map(UpdateEvery::Every));
     }
-    reader.wrong("a number of iterations, or \"auto\"")?;
+    reader.type_mismatch("a number of iterations, or \"auto\"")?;
     Ok(None)
 }
 
 /// Reads the string `expected` if it is next, and tells whether it was.
-fn word(reader: &mut JsonReader<'_>, expected: &str) -> Result<bool, Malformed> {
-    if reader.peek()? != Kind::String || !reader.describe()?.ends_with(&format!(" \"{expected}\""))
+fn consume_keyword(reader: &mut JsonReader<'_>, expected: &str) -> Result<bool, SyntaxError> {
+    if reader.peek()? != ValueKind::String
+        || !reader.describe()?.ends_with(&format!(" \"{expected}\""))
     {
         return Ok(false);
     }
@@ -246,31 +261,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_reads_like_json_without_quotes() {
+    fn query_values_parse_as_unquoted_json() {
         let pairs = [("method", "cg"), ("tolerance", "1e-6"), ("max_x_partial_entries", "all")];
-        let options = RequestOptions::of_query(pairs).unwrap();
+        let options = RequestOptions::from_query(pairs).unwrap();
         assert_eq!(options.solve.method, MethodName::Cg);
         assert_eq!(options.solve.tolerance, 1e-6);
-        assert_eq!(options.stream.max_x_partial_entries, XPartialMax::All);
+        assert_eq!(options.stream.max_x_partial_entries, PartialXLimit::All);
     }
 
     #[test]
-    fn a_session_is_live_when_either_option_says_so() {
+    fn live_or_swarm_enabled_makes_session_live() {
         let live = |pairs: &[(&'static str, &'static str)]| {
-            RequestOptions::of_query(pairs.iter().copied()).unwrap().stream.live
+            RequestOptions::from_query(pairs.iter().copied()).unwrap().stream.live
         };
         assert!(live(&[("live", "true")]) && live(&[("swarm_enabled", "true")]));
         assert!(live(&[("live", "true"), ("swarm_enabled", "false")]));
         assert!(live(&[("swarm_enabled", "true"), ("live", "false")]));
         assert!(!live(&[("live", "false")]) && !live(&[]));
-        let problem = RequestOptions::of_query([("live", "2")]).unwrap_err();
+        let problem = RequestOptions::from_query([("live", "2")]).unwrap_err();
         assert_eq!(problem.errors[0].pointer, "?live");
     }
 
     #[test]
-    fn each_bad_parameter_is_named() {
+    fn reports_all_invalid_parameters() {
         let pairs = [("method", "cq"), ("tolerance", "2"), ("colour", "red"), ("restart", "[")];
-        let problem = RequestOptions::of_query(pairs).unwrap_err();
+        let problem = RequestOptions::from_query(pairs).unwrap_err();
         let pointers: Vec<_> = problem.errors.iter().map(|entry| entry.pointer.as_str()).collect();
         assert_eq!(pointers, ["?method", "?restart", "?colour", "?tolerance"]);
     }

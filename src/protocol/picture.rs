@@ -4,11 +4,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::ids::{SessionId, SystemVersion};
-use crate::layout::picture::{Picture, PicturedEntries};
+use crate::layout::picture::{Picture, PictureEntries};
 
 /// `GET /api/v1/sessions/{id}/picture`. Nodes are told by their number in `positions`, from 0.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
-pub struct PictureDocument {
+pub struct PictureResponse {
     pub session_id: SessionId,
     pub system_version: SystemVersion,
     pub unknowns: usize,
@@ -43,33 +43,35 @@ pub enum PictureKind {
     Profile,
 }
 
-impl PictureDocument {
-    pub fn of(
+impl PictureResponse {
+    pub fn new(
         session_id: SessionId,
         system_version: SystemVersion,
         unknowns: usize,
         picture: Option<Picture>,
     ) -> Self {
         let kind = match &picture {
-            Some(Picture { sides: Some(_), .. }) => PictureKind::Grid,
-            Some(Picture { sides: None, .. }) => PictureKind::Graph,
+            Some(Picture { grid_shape: Some(_), .. }) => PictureKind::Grid,
+            Some(Picture { grid_shape: None, .. }) => PictureKind::Graph,
             None => PictureKind::Profile,
         };
         let empty = Picture::default();
-        let Picture { sides: grid_shape, unknowns: shown, places: positions, edges, entries } =
+        let Picture { grid_shape, unknowns: shown, positions, edges, entries } =
             picture.unwrap_or(empty);
-        let is_whole = shown.is_empty() || entries.is_some();
-        let (diagonal, couplings) =
-            entries.map(|PicturedEntries { diagonal, beside }| (diagonal, beside)).unzip();
+        let is_complete = shown.is_empty() || entries.is_some();
+        let (diagonal, couplings) = entries
+            .map(|PictureEntries { diagonal, off_diagonal }| (diagonal, off_diagonal))
+            .unzip();
         // A hundredth of an edge cannot be seen.
-        let rounded = |place: [f64; 2]| place.map(|side| (100.0 * side).round() / 100.0);
+        let rounded =
+            |position: [f64; 2]| position.map(|coordinate| (100.0 * coordinate).round() / 100.0);
         Self {
             session_id,
             system_version,
             unknowns,
             kind,
             grid_shape,
-            indices: (!is_whole).then_some(shown),
+            indices: (!is_complete).then_some(shown),
             positions: positions.into_iter().map(rounded).collect(),
             edges,
             diagonal,

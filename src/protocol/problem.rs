@@ -10,10 +10,10 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use weir_solver::Error;
-use weir_solver::advanced::{Diagnosis, Refusal};
+use weir_solver::advanced::{Diagnosis, MethodError};
 
-use crate::policy::access::Right;
-use crate::protocol::json::{Fault, Faults, Malformed, finite, is_default, to_vec};
+use crate::policy::access::Permission;
+use crate::protocol::json::{FieldError, FieldErrors, SyntaxError, finite, is_default, to_vec};
 
 /// Why a request failed (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
@@ -34,28 +34,31 @@ pub struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
     /// Seconds after which a retry may succeed. Also sent as the `Retry-After` header.
-    #[serde(rename = "retry_after_s", serialize_with = "seconds")]
+    #[serde(rename = "retry_after_s", serialize_with = "serialize_seconds")]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<f64>")]
     pub retry_after: Option<Duration>,
     #[serde(flatten)]
-    pub more: Option<Box<More>>,
+    pub extensions: Option<Box<ProblemExtensions>>,
 }
 
-fn seconds<S: Serializer>(duration: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_seconds<S: Serializer>(
+    duration: &Option<Duration>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     duration.map(|duration| duration.as_secs_f64()).serialize(serializer)
 }
 
 /// Fields that only some kinds of problems have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct More {
+pub struct ProblemExtensions {
     /// The URL of the server that owns the session, if that is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(url)]
     pub owner: Option<String>,
     /// The permission that the caller lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub required_permission: Option<Right>,
+    pub required_permission: Option<Permission>,
     /// The rate limits that were exceeded.
     #[serde(rename = "violated-policies", skip_serializing_if = "Vec::is_empty")]
     pub violated_policies: Vec<&'static str>,
@@ -76,8 +79,8 @@ pub struct ProblemEntry {
     pub current: Option<f64>,
 }
 
-impl From<&Fault> for ProblemEntry {
-    fn from(Fault { pointer, expected, found }: &Fault) -> Self {
+impl From<&FieldError> for ProblemEntry {
+    fn from(FieldError { pointer, expected, found }: &FieldError) -> Self {
         Self {
             pointer: pointer.clone(),
             detail: format!("expected {expected}, found {found}"),
@@ -97,11 +100,11 @@ impl Problem {
             errors_omitted: 0,
             hint: None,
             retry_after: None,
-            more: None,
+            extensions: None,
         }
     }
 
-    pub fn with_way_out(self, hint: impl Into<String>) -> Self {
+    pub fn with_hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }
 
@@ -110,40 +113,51 @@ impl Problem {
     }
 
     /// The session is at the server of this address.
-    pub fn elsewhere(detail: impl Into<String>, owner: &str) -> Self {
+    pub fn not_owner(detail: impl Into<String>, owner: &str) -> Self {
         Self {
-            more: Some(Box::new(More { owner: Some(owner.to_owned()), ..More::default() })),
+            extensions: Some(Box::new(ProblemExtensions {
+                owner: Some(owner.to_owned()),
+                ..ProblemExtensions::default()
+            })),
             ..Self::new(ProblemKind::NotSessionOwner, detail)
         }
     }
 
     /// The server of this address has the session, or may have it, and does not answer.
-    pub fn unreachable(detail: impl Into<String>, owner: &str) -> Self {
-        Self { kind: ProblemKind::OwnerUnreachable, ..Self::elsewhere(detail, owner) }
+    pub fn owner_unreachable(detail: impl Into<String>, owner: &str) -> Self {
+        Self { kind: ProblemKind::OwnerUnreachable, ..Self::not_owner(detail, owner) }
             .with_retry_after(Duration::from_secs(1))
     }
 
     /// The caller lacks this right.
-    pub fn forbidden(right: Right) -> Self {
-        let detail = format!("this key or token does not allow to `{right}`");
+    pub fn forbidden(permission: Permission) -> Self {
+        let detail = format!("this key or token does not allow to `{permission}`");
         Self {
-            more: Some(Box::new(More { required_permission: Some(right), ..More::default() })),
+            extensions: Some(Box::new(ProblemExtensions {
+                required_permission: Some(permission),
+                ..ProblemExtensions::default()
+            })),
             ..Self::new(ProblemKind::InsufficientPermissions, detail)
         }
     }
 
     /// The problem of a text with `faults`; its kind says whose.
-    pub fn of_faults(kind: ProblemKind, faults: &Faults) -> Self {
-        let errors: Vec<ProblemEntry> = faults.list().iter().map(ProblemEntry::from).collect();
-        let total = errors.len() as u64 + faults.omitted();
+    pub fn from_field_errors(kind: ProblemKind, field_errors: &FieldErrors) -> Self {
+        let errors: Vec<ProblemEntry> =
+            field_errors.list().iter().map(ProblemEntry::from).collect();
+        let total = errors.len() as u64 + field_errors.omitted();
         let detail = match errors.as_slice() {
-            [only] => format!("{}: {}", place(&only.pointer), only.detail),
+            [only] => format!("{}: {}", describe_pointer(&only.pointer), only.detail),
             [first, ..] => {
-                format!("{total} faults; the first at {}: {}", place(&first.pointer), first.detail)
+                format!(
+                    "{total} faults; the first at {}: {}",
+                    describe_pointer(&first.pointer),
+                    first.detail
+                )
             }
             [] => kind.title().to_owned(),
         };
-        Self { errors, errors_omitted: faults.omitted(), ..Self::new(kind, detail) }
+        Self { errors, errors_omitted: field_errors.omitted(), ..Self::new(kind, detail) }
     }
 
     /// The document, as `application/problem+json`.
@@ -152,16 +166,16 @@ impl Problem {
     }
 }
 
-fn place(pointer: &str) -> &str {
+fn describe_pointer(pointer: &str) -> &str {
     if pointer.is_empty() { "the body" } else { pointer }
 }
 
-impl From<Malformed> for Problem {
-    fn from(malformed: Malformed) -> Self {
-        let mut problem = Self::new(ProblemKind::MalformedBody, malformed.to_string());
+impl From<SyntaxError> for Problem {
+    fn from(error: SyntaxError) -> Self {
+        let mut problem = Self::new(ProblemKind::MalformedBody, error.to_string());
         problem.errors.push(ProblemEntry {
-            pointer: malformed.pointer,
-            detail: malformed.detail,
+            pointer: error.pointer,
+            detail: error.detail,
             expected: None,
             found: None,
             current: None,
@@ -170,31 +184,33 @@ impl From<Malformed> for Problem {
     }
 }
 
-impl From<Refusal> for Problem {
-    fn from(refusal: Refusal) -> Self {
-        let detail = refusal.to_string();
-        let hint = Error::from(Diagnosis::Refused(refusal.clone())).hint().map(str::to_owned);
-        let (kind, pointer) = match &refusal {
-            Refusal::ZeroDiagonal { .. }
-            | Refusal::NotSymmetric { .. }
-            | Refusal::NotPositiveDefinite { .. }
-            | Refusal::WrongClass { .. } => (ProblemKind::UnsuitableMethod, "/method".to_owned()),
-            Refusal::UselessPreconditioner { .. } => {
+impl From<MethodError> for Problem {
+    fn from(rejection: MethodError) -> Self {
+        let detail = rejection.to_string();
+        let hint = Error::from(Diagnosis::Rejected(rejection.clone())).hint().map(str::to_owned);
+        let (kind, pointer) = match &rejection {
+            MethodError::ZeroDiagonal { .. }
+            | MethodError::NotSymmetric { .. }
+            | MethodError::NotPositiveDefinite { .. }
+            | MethodError::UnsuitableMatrix { .. } => {
+                (ProblemKind::UnsuitableMethod, "/method".to_owned())
+            }
+            MethodError::UnsupportedPreconditioner { .. } => {
                 (ProblemKind::UnsuitableMethod, "/options/preconditioner".to_owned())
             }
-            Refusal::GuessLength { .. } => {
+            MethodError::GuessLength { .. } => {
                 (ProblemKind::InvalidRequest, "/initial_guess".to_owned())
             }
-            Refusal::GuessNotFinite { index, .. } => {
+            MethodError::GuessNotFinite { index, .. } => {
                 (ProblemKind::InvalidRequest, format!("/initial_guess/{index}"))
             }
-            Refusal::Option(fault) => {
-                (ProblemKind::InvalidRequest, format!("/options/{}", fault.member))
+            MethodError::Option(error) => {
+                (ProblemKind::InvalidRequest, format!("/options/{}", error.field))
             }
         };
-        let (expected, found) = match refusal {
-            Refusal::Option(fault) => (Some(fault.expected.to_owned()), Some(fault.found)),
-            Refusal::GuessLength { expected, found } => {
+        let (expected, found) = match rejection {
+            MethodError::Option(error) => (Some(error.expected.to_owned()), Some(error.found)),
+            MethodError::GuessLength { expected, found } => {
                 (Some(format!("{expected} entries")), Some(format!("{found} entries")))
             }
             _ => (None, None),
@@ -212,11 +228,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_names_the_member_and_the_way_out() {
-        let problem = Problem::from(Refusal::NotPositiveDefinite {
+    fn rejection_includes_field_and_hint() {
+        let problem = Problem::from(MethodError::NotPositiveDefinite {
             row: 3,
             value: -1.0,
-            instead: MethodName::Hybrid,
+            alternative: MethodName::Hybrid,
         });
         let text = String::from_utf8(problem.to_json()).unwrap();
         insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"The method cannot work on this system","status":422,"detail":"cg needs a positive definite matrix, but diagonal entry 3 is -1; try hybrid","errors":[{"pointer":"/method","detail":"cg needs a positive definite matrix, but diagonal entry 3 is -1; try hybrid"}],"hint":"use method `hybrid`, which chooses for you"}"#);

@@ -11,15 +11,15 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::XPartialMax;
+use weir_solver::advanced::PartialXLimit;
 use weir_solver::{Change, CsrMatrix, Options, Solver, Update};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
-use crate::policy::announcing::UpdateEvery;
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::epochs::EpochHistory;
-use crate::policy::idempotence::{AcceptedUpdates, Counted, Forgotten, RecentIds};
+use crate::policy::idempotency::{AppliedUpdate, IdempotencyTable, RecentIds, Watermark};
+use crate::policy::publish_interval::UpdateEvery;
 use crate::policy::reports::{CostReport, Reports};
 use crate::policy::roster::Roster;
 use crate::protocol::feeds::FeedCursor;
@@ -51,7 +51,7 @@ pub struct Checkpoint {
     pub x: Vec<f64>,
     pub version: SystemVersion,
     /// The updates that are in the system.
-    pub accepted: AcceptedUpdates,
+    pub accepted: IdempotencyTable,
     pub reports: Reports,
 }
 
@@ -69,53 +69,53 @@ pub struct UpdateRecord {
 
 /// Why a record is not what was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RecordFault {
+pub enum RecordError {
     #[error("what follows is missing, or is not what was written")]
-    Lost,
+    Missing,
     #[error("{bytes} bytes are too few for a record")]
     TooShort { bytes: usize },
-    #[error("a record of format {found}, this version reads {FORMAT}")]
-    Format { found: u8 },
+    #[error("a record of format {found}, this version reads {FORMAT_VERSION}")]
+    UnsupportedFormat { found: u8 },
     #[error("the digest does not fit: the record was altered or cut short")]
-    Altered,
+    DigestMismatch,
     #[error("the record is of another kind or of another session")]
-    Misplaced,
+    WrongKindOrSession,
     #[error("the record cannot be read: {0}")]
-    Unreadable(String),
+    Malformed(String),
 }
 
 /// Increment this whenever the layout of a record changes. Records of other formats are rejected.
-const FORMAT: u8 = 4;
-const SESSION: u8 = b's';
-const UPDATES: u8 = b'u';
-const CLOSING: u8 = b'c';
-const ROSTER: u8 = b'a';
+const FORMAT_VERSION: u8 = 4;
+const KIND_SESSION: u8 = b's';
+const KIND_UPDATES: u8 = b'u';
+const KIND_CLOSE: u8 = b'c';
+const KIND_ROSTER: u8 = b'a';
 const DIGEST_BYTES: usize = 16;
-const HEAD_BYTES: usize = 2 + DIGEST_BYTES;
+const HEADER_BYTES: usize = 2 + DIGEST_BYTES;
 
 #[derive(Serialize, Deserialize)]
-struct SessionText<'a> {
+struct EncodedSession<'a> {
     session: u128,
     tenant: Cow<'a, str>,
     opened_at: i64,
     is_attached: bool,
-    options: OptionsText<'a>,
-    stream: StreamText,
+    options: EncodedOptions<'a>,
+    stream: EncodedStreamOptions,
     version: u64,
     pointers: Cow<'a, [u32]>,
     indices: Cow<'a, [u32]>,
     values: Cow<'a, [f64]>,
     rhs: Cow<'a, [f64]>,
     x: Cow<'a, [f64]>,
-    numbers: Vec<(Cow<'a, str>, u64, Counted)>,
-    forgotten: Vec<(Cow<'a, str>, Forgotten)>,
+    sequences: Vec<(Cow<'a, str>, u64, AppliedUpdate)>,
+    watermarks: Vec<(Cow<'a, str>, Watermark)>,
     ids: Cow<'a, RecentIds>,
     reports: Cow<'a, Reports>,
     epochs: Cow<'a, EpochHistory>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct OptionsText<'a> {
+struct EncodedOptions<'a> {
     method: Cow<'a, str>,
     preconditioner: Option<Cow<'a, str>>,
     tolerance: f64,
@@ -129,7 +129,7 @@ struct OptionsText<'a> {
 }
 
 #[derive(Serialize, Deserialize)]
-struct StreamText {
+struct EncodedStreamOptions {
     time_budget: Option<Duration>,
     /// None for all of them.
     max_x_partial_entries: Option<u32>,
@@ -146,42 +146,42 @@ struct StreamText {
 }
 
 #[derive(Serialize, Deserialize)]
-struct UpdatesText<'a> {
+struct EncodedUpdates<'a> {
     session: u128,
-    updates: Vec<UpdateText<'a>>,
+    updates: Vec<EncodedUpdate<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct UpdateText<'a> {
+struct EncodedUpdate<'a> {
     version: u64,
     source: Option<UpdateSource>,
-    rhs: Vec<EditText<u64>>,
-    entries: Vec<EditText<(u64, u64)>>,
+    rhs: Vec<EncodedEdit<u64>>,
+    entries: Vec<EncodedEdit<(u64, u64)>>,
     report: Option<Cow<'a, CostReport>>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct EditText<Place> {
-    place: Place,
-    change: ChangeText,
+struct EncodedEdit<Position> {
+    position: Position,
+    change: EncodedChange,
     old_value: Option<f64>,
 }
 
 #[derive(Serialize, Deserialize)]
-enum ChangeText {
+enum EncodedChange {
     Set(f64),
     Add(f64),
 }
 
 impl Checkpoint {
     /// Copies the solver's system and `x`, without idempotency keys or reports. O(nnz).
-    pub fn of(solver: &mut Solver) -> Self {
+    pub fn from_solver(solver: &mut Solver) -> Self {
         Self {
             matrix: solver.matrix(),
             rhs: solver.rhs().to_vec(),
             x: solver.x(),
             version: SystemVersion(solver.version()),
-            accepted: AcceptedUpdates::default(),
+            accepted: IdempotencyTable::default(),
             reports: Reports::default(),
         }
     }
@@ -194,170 +194,182 @@ impl SessionRecord {
             self;
         let Checkpoint { matrix, rhs, x, version, accepted, reports } = checkpoint;
         let pointers = matrix.indptr().into_raw_storage().into();
-        let numbers = accepted.numbers().map(|(node, at, counted)| (node.into(), at, counted));
-        let numbers = numbers.collect();
-        let forgotten = accepted.forgotten().map(|(node, up_to)| (Cow::from(node), up_to));
-        let forgotten = forgotten.collect();
-        let text = SessionText {
+        let sequences =
+            accepted.sequences().map(|(node, sequence, applied)| (node.into(), sequence, applied));
+        let sequences = sequences.collect();
+        let watermarks =
+            accepted.watermarks().map(|(node, watermark)| (Cow::from(node), watermark));
+        let watermarks = watermarks.collect();
+        let encoded = EncodedSession {
             session: session.bits(),
             tenant: tenant.as_str().into(),
             opened_at: opened_at.unix_microseconds,
             is_attached: *is_attached,
-            options: OptionsText::of(options),
-            stream: StreamText::of(stream),
+            options: EncodedOptions::encode(options),
+            stream: EncodedStreamOptions::encode(stream),
             version: version.0,
             pointers,
             indices: matrix.indices().into(),
             values: matrix.data().into(),
             rhs: rhs.into(),
             x: x.into(),
-            numbers,
-            forgotten,
+            sequences,
+            watermarks,
             ids: Cow::Borrowed(accepted.ids()),
             reports: Cow::Borrowed(reports),
             epochs: Cow::Borrowed(epochs),
         };
-        sealed(SESSION, &text, 16 * matrix.nnz() + 24 * rhs.len() + 1_024)
+        encode_record(KIND_SESSION, &encoded, 16 * matrix.nnz() + 24 * rhs.len() + 1_024)
     }
 
     /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(nnz).
     ///
     /// # Errors
-    /// See [`RecordFault`].
-    pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Self, RecordFault> {
-        let text: SessionText<'_> = opened(SESSION, bytes)?;
-        if text.session != session.bits() {
-            return Err(RecordFault::Misplaced);
+    /// See [`RecordError`].
+    pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Self, RecordError> {
+        let encoded: EncodedSession<'_> = decode_record(KIND_SESSION, bytes)?;
+        if encoded.session != session.bits() {
+            return Err(RecordError::WrongKindOrSession);
         }
-        let n = text.rhs.len();
-        let [pointers, indices] = [text.pointers, text.indices].map(Cow::into_owned);
-        let matrix = CsrMatrix::try_new((n, n), pointers, indices, text.values.into_owned());
-        let matrix = matrix.map_err(|(.., fault)| RecordFault::Unreadable(fault.to_string()))?;
-        let x = text.x.into_owned();
+        let n = encoded.rhs.len();
+        let [pointers, indices] = [encoded.pointers, encoded.indices].map(Cow::into_owned);
+        let matrix = CsrMatrix::try_new((n, n), pointers, indices, encoded.values.into_owned());
+        let matrix = matrix.map_err(|(.., error)| RecordError::Malformed(error.to_string()))?;
+        let x = encoded.x.into_owned();
         if x.len() != n {
-            return Err(RecordFault::Unreadable(format!("{} unknowns for {n} rows", x.len())));
+            return Err(RecordError::Malformed(format!("{} unknowns for {n} rows", x.len())));
         }
-        let numbers = text.numbers.iter().map(|(node, at, counted)| (&**node, *at, *counted));
-        let forgotten = text.forgotten.iter().map(|(node, up_to)| (&**node, *up_to));
+        let sequences = encoded
+            .sequences
+            .iter()
+            .map(|(node, sequence, applied)| (&**node, *sequence, *applied));
+        let watermarks = encoded.watermarks.iter().map(|(node, watermark)| (&**node, *watermark));
         let checkpoint = Checkpoint {
             matrix,
-            rhs: text.rhs.into_owned(),
+            rhs: encoded.rhs.into_owned(),
             x,
-            version: SystemVersion(text.version),
-            accepted: AcceptedUpdates::of(numbers, forgotten, text.ids.into_owned()),
-            reports: text.reports.into_owned(),
+            version: SystemVersion(encoded.version),
+            accepted: IdempotencyTable::from_parts(sequences, watermarks, encoded.ids.into_owned()),
+            reports: encoded.reports.into_owned(),
         };
         Ok(Self {
             session,
-            tenant: Tenant::new(&text.tenant),
-            opened_at: Timestamp { unix_microseconds: text.opened_at },
-            is_attached: text.is_attached,
-            options: text.options.read()?,
-            stream: text.stream.read(),
-            epochs: text.epochs.into_owned(),
+            tenant: Tenant::new(&encoded.tenant),
+            opened_at: Timestamp { unix_microseconds: encoded.opened_at },
+            is_attached: encoded.is_attached,
+            options: encoded.options.decode()?,
+            stream: encoded.stream.decode(),
+            epochs: encoded.epochs.into_owned(),
             checkpoint,
         })
     }
 }
 
 /// Says that a session was closed in order with this frame, so that nothing is lost of its stream.
-pub fn closing_to_bytes(session: SessionId, last: FrameSequence) -> Vec<u8> {
-    sealed(CLOSING, &(session.bits(), last.0), 32)
+pub fn close_marker_to_bytes(session: SessionId, last: FrameSequence) -> Vec<u8> {
+    encode_record(KIND_CLOSE, &(session.bits(), last.0), 32)
 }
 
 /// The last frame of a session that was closed in order; an error for any other record.
 ///
 /// # Errors
-/// See [`RecordFault`].
-pub fn closing_from_bytes(session: SessionId, bytes: &[u8]) -> Result<FrameSequence, RecordFault> {
-    let (bits, last): (u128, u64) = opened(CLOSING, bytes)?;
+/// See [`RecordError`].
+pub fn close_marker_from_bytes(
+    session: SessionId,
+    bytes: &[u8],
+) -> Result<FrameSequence, RecordError> {
+    let (bits, last): (u128, u64) = decode_record(KIND_CLOSE, bytes)?;
     match bits == session.bits() {
         true => Ok(FrameSequence(last)),
-        false => Err(RecordFault::Misplaced),
+        false => Err(RecordError::WrongKindOrSession),
     }
 }
 
 /// The agents of a tenant, for a store that keeps them as one record. O(agents).
 pub fn roster_to_bytes(roster: &Roster) -> Vec<u8> {
-    sealed(ROSTER, roster, 64 * roster.0.len())
+    encode_record(KIND_ROSTER, roster, 64 * roster.0.len())
 }
 
 /// Reads what [`roster_to_bytes`] wrote. O(agents).
 ///
 /// # Errors
-/// See [`RecordFault`].
-pub fn roster_from_bytes(bytes: &[u8]) -> Result<Roster, RecordFault> {
-    opened(ROSTER, bytes)
+/// See [`RecordError`].
+pub fn roster_from_bytes(bytes: &[u8]) -> Result<Roster, RecordError> {
+    decode_record(KIND_ROSTER, bytes)
 }
 
 impl UpdateRecord {
     /// Updates of one session that came one after the other, as one record. O(edits).
     pub fn to_bytes(session: SessionId, updates: &[Self]) -> Vec<u8> {
         let edits: usize = updates.iter().map(|update| update.delta.len()).sum();
-        let updates = updates.iter().map(UpdateText::of).collect();
-        sealed(UPDATES, &UpdatesText { session: session.bits(), updates }, 24 * edits + 64)
+        let updates = updates.iter().map(EncodedUpdate::encode).collect();
+        encode_record(
+            KIND_UPDATES,
+            &EncodedUpdates { session: session.bits(), updates },
+            24 * edits + 64,
+        )
     }
 
     /// Reads what [`to_bytes`](Self::to_bytes) wrote of this session. O(edits).
     ///
     /// # Errors
-    /// See [`RecordFault`].
-    pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Vec<Self>, RecordFault> {
-        let text: UpdatesText<'_> = opened(UPDATES, bytes)?;
-        if text.session != session.bits() {
-            return Err(RecordFault::Misplaced);
+    /// See [`RecordError`].
+    pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Vec<Self>, RecordError> {
+        let encoded: EncodedUpdates<'_> = decode_record(KIND_UPDATES, bytes)?;
+        if encoded.session != session.bits() {
+            return Err(RecordError::WrongKindOrSession);
         }
-        text.updates.into_iter().map(UpdateText::read).collect()
+        encoded.updates.into_iter().map(EncodedUpdate::decode).collect()
     }
 }
 
 /// The record of a payload: format, kind, digest of all, payload.
-fn sealed(kind: u8, payload: &impl Serialize, room: usize) -> Vec<u8> {
-    let mut record = Vec::with_capacity(HEAD_BYTES + room);
-    record.extend([FORMAT, kind]);
+fn encode_record(kind: u8, payload: &impl Serialize, size_hint: usize) -> Vec<u8> {
+    let mut record = Vec::with_capacity(HEADER_BYTES + size_hint);
+    record.extend([FORMAT_VERSION, kind]);
     record.extend([0; DIGEST_BYTES]);
     let mut record = postcard::to_extend(payload, record).expect("a Vec takes everything");
-    let digest = digest_of(&record);
-    record[2..HEAD_BYTES].copy_from_slice(&digest);
+    let digest = record_digest(&record);
+    record[2..HEADER_BYTES].copy_from_slice(&digest);
     record
 }
 
 /// Checks the format, digest and kind of a record, and decodes its payload.
-fn opened<'a, T: Deserialize<'a>>(kind: u8, record: &'a [u8]) -> Result<T, RecordFault> {
+fn decode_record<'a, T: Deserialize<'a>>(kind: u8, record: &'a [u8]) -> Result<T, RecordError> {
     if record.is_empty() {
-        return Err(RecordFault::Lost);
+        return Err(RecordError::Missing);
     }
-    if record.len() < HEAD_BYTES {
-        return Err(RecordFault::TooShort { bytes: record.len() });
+    if record.len() < HEADER_BYTES {
+        return Err(RecordError::TooShort { bytes: record.len() });
     }
-    if record[0] != FORMAT {
-        return Err(RecordFault::Format { found: record[0] });
+    if record[0] != FORMAT_VERSION {
+        return Err(RecordError::UnsupportedFormat { found: record[0] });
     }
-    if record[2..HEAD_BYTES] != digest_of(record) {
-        return Err(RecordFault::Altered);
+    if record[2..HEADER_BYTES] != record_digest(record) {
+        return Err(RecordError::DigestMismatch);
     }
     if record[1] != kind {
-        return Err(RecordFault::Misplaced);
+        return Err(RecordError::WrongKindOrSession);
     }
-    let (value, rest) = postcard::take_from_bytes(&record[HEAD_BYTES..])
-        .map_err(|fault| RecordFault::Unreadable(fault.to_string()))?;
+    let (value, rest) = postcard::take_from_bytes(&record[HEADER_BYTES..])
+        .map_err(|error| RecordError::Malformed(error.to_string()))?;
     match rest.is_empty() {
         true => Ok(value),
-        false => Err(RecordFault::Unreadable(format!("{} bytes too many", rest.len()))),
+        false => Err(RecordError::Malformed(format!("{} bytes too many", rest.len()))),
     }
 }
 
 /// Of everything but the digest itself.
-fn digest_of(record: &[u8]) -> [u8; DIGEST_BYTES] {
+fn record_digest(record: &[u8]) -> [u8; DIGEST_BYTES] {
     let mut hasher = blake3::Hasher::new();
-    hasher.update(&record[..2]).update(&record[HEAD_BYTES..]);
+    hasher.update(&record[..2]).update(&record[HEADER_BYTES..]);
     let mut digest = [0; DIGEST_BYTES];
     hasher.finalize_xof().fill(&mut digest);
     digest
 }
 
-impl OptionsText<'_> {
-    fn of(options: &Options) -> Self {
+impl EncodedOptions<'_> {
+    fn encode(options: &Options) -> Self {
         let &Options {
             method,
             preconditioner,
@@ -384,19 +396,19 @@ impl OptionsText<'_> {
         }
     }
 
-    fn read(self) -> Result<Options, RecordFault> {
-        fn named<T: std::str::FromStr<Err: ToString>>(name: &str) -> Result<T, RecordFault> {
-            name.parse().map_err(|fault: T::Err| RecordFault::Unreadable(fault.to_string()))
+    fn decode(self) -> Result<Options, RecordError> {
+        fn parse_name<T: std::str::FromStr<Err: ToString>>(name: &str) -> Result<T, RecordError> {
+            name.parse().map_err(|error: T::Err| RecordError::Malformed(error.to_string()))
         }
-        let preconditioner = self.preconditioner.as_deref().map(named).transpose()?;
+        let preconditioner = self.preconditioner.as_deref().map(parse_name).transpose()?;
         Ok(Options {
-            method: named(&self.method)?,
+            method: parse_name(&self.method)?,
             preconditioner,
             tolerance: self.tolerance,
             update_tolerance: self.update_tolerance,
             max_iterations: self.max_iterations,
             damping: self.damping,
-            sweep: named(&self.sweep)?,
+            sweep: parse_name(&self.sweep)?,
             restart: usize::try_from(self.restart).unwrap_or(usize::MAX),
             auto_correction: self.auto_correction,
             max_memory_bytes: self.max_memory_bytes,
@@ -404,8 +416,8 @@ impl OptionsText<'_> {
     }
 }
 
-impl StreamText {
-    fn of(stream: &StreamOptions) -> Self {
+impl EncodedStreamOptions {
+    fn encode(stream: &StreamOptions) -> Self {
         let &StreamOptions {
             time_budget,
             max_x_partial_entries,
@@ -423,8 +435,8 @@ impl StreamText {
         Self {
             time_budget,
             max_x_partial_entries: match max_x_partial_entries {
-                XPartialMax::All => None,
-                XPartialMax::AtMost(entries) => Some(entries),
+                PartialXLimit::All => None,
+                PartialXLimit::AtMost(entries) => Some(entries),
             },
             update_every: match update_every {
                 UpdateEvery::Auto => None,
@@ -442,12 +454,12 @@ impl StreamText {
         }
     }
 
-    fn read(self) -> StreamOptions {
+    fn decode(self) -> StreamOptions {
         StreamOptions {
             time_budget: self.time_budget,
             max_x_partial_entries: self
                 .max_x_partial_entries
-                .map_or(XPartialMax::All, XPartialMax::AtMost),
+                .map_or(PartialXLimit::All, PartialXLimit::AtMost),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             include_solution: self.include_solution,
             flush_interval: self.flush_interval,
@@ -462,17 +474,17 @@ impl StreamText {
     }
 }
 
-impl<'a> UpdateText<'a> {
-    fn of(update: &'a UpdateRecord) -> Self {
+impl<'a> EncodedUpdate<'a> {
+    fn encode(update: &'a UpdateRecord) -> Self {
         let UpdateRecord { delta, report, source, version } = update;
-        let rhs = delta.rhs().iter().map(|edit| EditText {
-            place: edit.place.row as u64,
-            change: ChangeText::of(edit.change),
+        let rhs = delta.rhs().iter().map(|edit| EncodedEdit {
+            position: edit.position.row as u64,
+            change: EncodedChange::encode(edit.change),
             old_value: edit.old_value,
         });
-        let entries = delta.entries().iter().map(|edit| EditText {
-            place: (edit.place.row as u64, edit.place.col as u64),
-            change: ChangeText::of(edit.change),
+        let entries = delta.entries().iter().map(|edit| EncodedEdit {
+            position: (edit.position.row as u64, edit.position.col as u64),
+            change: EncodedChange::encode(edit.change),
             old_value: edit.old_value,
         });
         Self {
@@ -484,17 +496,17 @@ impl<'a> UpdateText<'a> {
         }
     }
 
-    fn read(self) -> Result<UpdateRecord, RecordFault> {
-        let index = |place: u64| {
-            usize::try_from(place)
-                .map_err(|_| RecordFault::Unreadable(format!("{place} is no index here")))
+    fn decode(self) -> Result<UpdateRecord, RecordError> {
+        let index = |position: u64| {
+            usize::try_from(position)
+                .map_err(|_| RecordError::Malformed(format!("{position} is no index here")))
         };
         let mut delta = Update::default();
-        for EditText { place, change, old_value } in self.rhs {
-            delta.edit_rhs(index(place)?, change.read(), old_value);
+        for EncodedEdit { position, change, old_value } in self.rhs {
+            delta.edit_rhs(index(position)?, change.decode(), old_value);
         }
-        for EditText { place: (row, col), change, old_value } in self.entries {
-            delta.edit_entry(index(row)?, index(col)?, change.read(), old_value);
+        for EncodedEdit { position: (row, col), change, old_value } in self.entries {
+            delta.edit_entry(index(row)?, index(col)?, change.decode(), old_value);
         }
         let version = SystemVersion(self.version);
         let report = self.report.map(|report| Box::new(report.into_owned()));
@@ -502,15 +514,15 @@ impl<'a> UpdateText<'a> {
     }
 }
 
-impl ChangeText {
-    fn of(change: Change) -> Self {
+impl EncodedChange {
+    fn encode(change: Change) -> Self {
         match change {
             Change::Set(value) => Self::Set(value),
             Change::Add(value) => Self::Add(value),
         }
     }
 
-    fn read(self) -> Change {
+    fn decode(self) -> Change {
         match self {
             Self::Set(value) => Change::Set(value),
             Self::Add(value) => Change::Add(value),
@@ -528,10 +540,10 @@ mod tests {
 
     fn record() -> SessionRecord {
         let (matrix, rhs) = gallery::diagonally_dominant(40, 200, 3).unwrap().into_parts();
-        let mut accepted = AcceptedUpdates::default();
+        let mut accepted = IdempotencyTable::default();
         let source =
             UpdateSource { node: "meter".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
-        accepted.remember(source, Counted::of(&Update::default(), SystemVersion(2)));
+        accepted.insert(source, AppliedUpdate::new(&Update::default(), SystemVersion(2)));
         SessionRecord {
             session: SessionId::from_random_bits(7),
             tenant: Tenant::new("grid"),
@@ -544,7 +556,7 @@ mod tests {
                 ..Options::default()
             },
             stream: StreamOptions {
-                max_x_partial_entries: XPartialMax::All,
+                max_x_partial_entries: PartialXLimit::All,
                 update_every: UpdateEvery::Every(NonZeroU64::MIN),
                 live: true,
                 time_budget: Some(Duration::from_millis(1_500)),
@@ -571,68 +583,74 @@ mod tests {
         let key = UpdateKey::Id("x".into());
         let source = UpdateSource { node: "é".to_owned(), key, sent_at: Some(i64::MAX) };
         let version = SystemVersion(18);
-        let named = UpdateRecord { delta, report: None, source: Some(source), version };
+        let keyed = UpdateRecord { delta, report: None, source: Some(source), version };
         let empty = UpdateRecord {
             report: None,
             delta: Update::default(),
             source: None,
             version: SystemVersion(u64::MAX),
         };
-        vec![named, empty]
+        vec![keyed, empty]
     }
 
     #[test]
-    fn a_session_reads_back_to_the_bit() {
+    fn session_record_round_trips_exactly() {
         let record = record();
-        let read = SessionRecord::from_bytes(record.session, &record.to_bytes()).unwrap();
-        assert_eq!((read.opened_at, read.is_attached), (record.opened_at, true));
-        assert_eq!((read.options, read.stream), (record.options, record.stream));
-        assert_eq!(read.tenant, record.tenant);
-        let (read, written) = (read.checkpoint, record.checkpoint);
-        assert_eq!((read.matrix, read.rhs, read.x), (written.matrix, written.rhs, written.x));
-        assert_eq!(read.version, written.version);
-        assert_eq!(read.accepted, written.accepted);
+        let decoded = SessionRecord::from_bytes(record.session, &record.to_bytes()).unwrap();
+        assert_eq!((decoded.opened_at, decoded.is_attached), (record.opened_at, true));
+        assert_eq!((decoded.options, decoded.stream), (record.options, record.stream));
+        assert_eq!(decoded.tenant, record.tenant);
+        let (decoded, original) = (decoded.checkpoint, record.checkpoint);
+        assert_eq!(
+            (decoded.matrix, decoded.rhs, decoded.x),
+            (original.matrix, original.rhs, original.x)
+        );
+        assert_eq!(decoded.version, original.version);
+        assert_eq!(decoded.accepted, original.accepted);
     }
 
     #[test]
-    fn a_record_of_another_format_is_rejected() {
+    fn other_format_versions_are_rejected() {
         let record = record();
-        for found in [FORMAT - 1, FORMAT + 1] {
+        for found in [FORMAT_VERSION - 1, FORMAT_VERSION + 1] {
             let mut bytes = record.to_bytes();
             bytes[0] = found;
-            let read = SessionRecord::from_bytes(record.session, &bytes);
-            assert_eq!(read.err(), Some(RecordFault::Format { found }));
+            let decoded = SessionRecord::from_bytes(record.session, &bytes);
+            assert_eq!(decoded.err(), Some(RecordError::UnsupportedFormat { found }));
         }
     }
 
     #[test]
-    fn updates_read_back_in_their_order() {
+    fn update_records_round_trip_in_order() {
         let session = SessionId::from_random_bits(7);
         let bytes = UpdateRecord::to_bytes(session, &updates());
         assert_eq!(UpdateRecord::from_bytes(session, &bytes), Ok(updates()));
         let other = SessionId::from_random_bits(8);
-        assert_eq!(UpdateRecord::from_bytes(other, &bytes), Err(RecordFault::Misplaced));
-        let closing = closing_to_bytes(session, FrameSequence(5));
-        assert_eq!(closing_from_bytes(session, &closing), Ok(FrameSequence(5)));
-        assert_eq!(closing_from_bytes(other, &closing), Err(RecordFault::Misplaced));
-        assert_eq!(closing_from_bytes(session, &bytes), Err(RecordFault::Misplaced));
+        assert_eq!(UpdateRecord::from_bytes(other, &bytes), Err(RecordError::WrongKindOrSession));
+        let close_marker = close_marker_to_bytes(session, FrameSequence(5));
+        assert_eq!(close_marker_from_bytes(session, &close_marker), Ok(FrameSequence(5)));
+        assert_eq!(
+            close_marker_from_bytes(other, &close_marker),
+            Err(RecordError::WrongKindOrSession)
+        );
+        assert_eq!(close_marker_from_bytes(session, &bytes), Err(RecordError::WrongKindOrSession));
         let as_session = SessionRecord::from_bytes(session, &bytes);
-        assert_eq!(as_session.err(), Some(RecordFault::Misplaced));
+        assert_eq!(as_session.err(), Some(RecordError::WrongKindOrSession));
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(500))]
 
         #[test]
-        fn an_altered_or_shortened_record_is_never_read(
-            at in any::<prop::sample::Index>(), by in 1_u8..=255, cut in any::<prop::sample::Index>(),
+        fn corrupted_or_truncated_record_is_rejected(
+            at in any::<prop::sample::Index>(), mask in 1_u8..=255, cut in any::<prop::sample::Index>(),
         ) {
             let session = record().session;
             for bytes in [record().to_bytes(), UpdateRecord::to_bytes(session, &updates())] {
-                let mut altered = bytes.clone();
-                altered[at.index(bytes.len())] ^= by;
-                let shortened = &bytes[..cut.index(bytes.len())];
-                for broken in [&altered[..], shortened] {
+                let mut corrupted = bytes.clone();
+                corrupted[at.index(bytes.len())] ^= mask;
+                let truncated = &bytes[..cut.index(bytes.len())];
+                for broken in [&corrupted[..], truncated] {
                     prop_assert!(SessionRecord::from_bytes(session, broken).is_err());
                     prop_assert!(UpdateRecord::from_bytes(session, broken).is_err());
                 }

@@ -52,7 +52,7 @@ impl Components {
     /// Returns the schema of each field of a struct, for use as query parameters.
     pub fn parameters<T: JsonSchema>(&mut self) -> Object {
         let mut schema = T::json_schema(&mut self.requests);
-        RecursiveTransform(tidy_request).transform(&mut schema);
+        RecursiveTransform(normalize_request).transform(&mut schema);
         optional_fields(&mut schema).for_each(non_null);
         schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default()
     }
@@ -62,8 +62,8 @@ impl Components {
     /// # Panics
     /// If a name has one schema in requests and another in responses.
     pub fn used_by(self, document: &Value) -> Object {
-        let mut all = definitions(self.requests, tidy_request);
-        for (name, schema) in definitions(self.responses, tidy_response) {
+        let mut all = definitions(self.requests, normalize_request);
+        for (name, schema) in definitions(self.responses, normalize_response) {
             let is_consistent = all.get(&name).is_none_or(|request| *request == schema);
             assert!(is_consistent, "`{name}` differs between requests and responses");
             all.insert(name, schema);
@@ -92,21 +92,21 @@ pub fn non_null(schema: &mut Schema) {
     }
 }
 
-fn definitions(mut generator: SchemaGenerator, tidy: fn(&mut Schema)) -> Object {
+fn definitions(mut generator: SchemaGenerator, normalize: fn(&mut Schema)) -> Object {
     let derived = generator.take_definitions(false);
     let mut all = derived.clone();
     for (name, schema) in &derived {
         if let Some(suffix) = schema["x-variant-suffix"].as_str() {
-            let union = split(schema, suffix, &derived, &mut all);
+            let union = split_union(schema, suffix, &derived, &mut all);
             all.insert(name.clone(), union);
         }
     }
-    schemas(all.values_mut()).for_each(|schema| RecursiveTransform(tidy).transform(schema));
+    schemas(all.values_mut()).for_each(|schema| RecursiveTransform(normalize).transform(schema));
     all
 }
 
 /// Adds each variant of a union to `all` and returns the choice between them.
-fn split(union: &Value, suffix: &str, derived: &Object, all: &mut Object) -> Value {
+fn split_union(union: &Value, suffix: &str, derived: &Object, all: &mut Object) -> Value {
     let (mut choices, mut mapping) = (vec![], Map::new());
     for mut variant in variants(union, derived) {
         let tag = variant["properties"]["type"]["const"].as_str();
@@ -131,7 +131,7 @@ fn variants(schema: &Value, derived: &Object) -> Vec<Object> {
     let is_union = |keyword: &&str| {
         ["$ref", "properties"].iter().any(|it| schema[keyword][0].get(it).is_some())
     };
-    let parts = if let Some(name) = referenced(schema) {
+    let parts = if let Some(name) = referenced_name(schema) {
         std::slice::from_ref(&derived[name])
     } else if let Some(keyword) = ["oneOf", "anyOf"].into_iter().find(is_union) {
         shared.remove(keyword);
@@ -167,8 +167,8 @@ fn merge(schema: &mut Object, other: &Object) {
 }
 
 /// States the range of an integer as limits, which validators check, instead of a format, which they ignore.
-fn tidy_request(schema: &mut Schema) {
-    tidy(schema);
+fn normalize_request(schema: &mut Schema) {
+    normalize(schema);
     let maximum = match schema.get("format").and_then(Value::as_str) {
         Some("uint32") => Some(u64::from(u32::MAX)),
         Some("uint64") => Some(u64::MAX),
@@ -182,8 +182,8 @@ fn tidy_request(schema: &mut Schema) {
 }
 
 /// Closes objects. The server omits an optional field instead of sending `null`.
-fn tidy_response(schema: &mut Schema) {
-    tidy(schema);
+fn normalize_response(schema: &mut Schema) {
+    normalize(schema);
     optional_fields(schema).for_each(non_null);
     if schema.get("properties").is_some() {
         schema.insert("additionalProperties".into(), false.into());
@@ -195,7 +195,7 @@ fn tidy_response(schema: &mut Schema) {
 }
 
 /// Writes every choice of strings as an `enum`, and doc comments without line breaks and links.
-fn tidy(schema: &mut Schema) {
+fn normalize(schema: &mut Schema) {
     if let Some(names) = schema.get("oneOf").and_then(unit_variants) {
         schema.remove("oneOf");
         schema.insert("type".into(), "string".into());
@@ -231,12 +231,12 @@ fn schemas<'a>(
     values.map(|value| value.try_into().expect("schemars generates schemas"))
 }
 
-fn referenced(schema: &Value) -> Option<&str> {
+fn referenced_name(schema: &Value) -> Option<&str> {
     schema["$ref"].as_str()?.strip_prefix(PATH)
 }
 
 fn collect_references(value: &Value, all: &Object, used: &mut BTreeSet<String>) {
-    if let Some(name) = referenced(value)
+    if let Some(name) = referenced_name(value)
         && used.insert(name.to_owned())
     {
         collect_references(&all[name], all, used);
@@ -248,13 +248,13 @@ fn collect_references(value: &Value, all: &Object, used: &mut BTreeSet<String>) 
 
 #[cfg(test)]
 mod tests {
-    use weir_solver::advanced::EngineName;
+    use weir_solver::advanced::Strategy;
     use weir_solver::{MethodName, PreconditionerName, Sweep};
 
     use super::*;
 
     #[test]
-    fn derived_variant_names_equal_those_of_as_str() {
+    fn derived_variant_names_match_as_str() {
         fn check<T: JsonSchema>(names: &[&str]) {
             let mut components = Components::default();
             let reference = components.response::<T>();
@@ -265,6 +265,6 @@ mod tests {
         check::<MethodName>(&MethodName::ALL.map(MethodName::as_str));
         check::<PreconditionerName>(&PreconditionerName::ALL.map(PreconditionerName::as_str));
         check::<Sweep>(&Sweep::ALL.map(Sweep::as_str));
-        check::<EngineName>(&EngineName::ALL.map(EngineName::as_str));
+        check::<Strategy>(&Strategy::ALL.map(Strategy::as_str));
     }
 }

@@ -2,25 +2,25 @@
 //! `solve_request`, `cost_update` and `verify` are those of the HTTP resources and are read where those
 //! are; frames are the same as in every other stream.
 
+mod partial_json;
 mod reply;
-mod unfinished;
 
-pub use reply::{Reply, SocketAnswer, join_request};
-pub use unfinished::Unfinished;
+pub use partial_json::PartialJson;
+pub use reply::{Reply, SocketResponse, append_envelope};
 
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
-use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
-use crate::protocol::matrix::unknown_member;
+use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
+use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::{absent, read_session};
+use crate::protocol::solve::{missing_field, read_session};
 use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
 
 /// Longest `request_id`, in bytes.
-pub(super) const REQUEST_ID_BYTES_MAX: usize = 128;
+pub(super) const MAX_REQUEST_ID_BYTES: usize = 128;
 
 /// What a client asks for; `type` on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -66,7 +66,7 @@ impl MessageKind {
         Self::NAMES[self as usize]
     }
 
-    fn named(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.as_str() == name)
     }
 }
@@ -76,13 +76,13 @@ impl MessageKind {
 #[serde(untagged)]
 #[schemars(inline)]
 pub enum RequestId {
-    Text(#[schemars(length(max = REQUEST_ID_BYTES_MAX))] String),
+    Text(#[schemars(length(max = MAX_REQUEST_ID_BYTES))] String),
     Number(u64),
 }
 
 /// A request's name for itself and its type, to be repeated in the answer.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Asked {
+pub struct RequestEnvelope {
     /// The type of the request, if it could be read.
     #[serde(rename = "in_reply_to", skip_serializing_if = "Option::is_none")]
     pub kind: Option<MessageKind>,
@@ -93,45 +93,46 @@ pub struct Asked {
     pub at_least: Option<SystemVersion>,
 }
 
-impl Asked {
+impl RequestEnvelope {
     /// Reads the envelope (`type`, `request_id` and `at_least`) and passes over the rest. Linear in the text.
     ///
     /// # Errors
     /// What could be read of them, and a problem that names every fault.
-    pub fn read(text: &str) -> Result<(MessageKind, Self), (Self, Box<Problem>)> {
+    pub fn result(text: &str) -> Result<(MessageKind, Self), (Self, Box<Problem>)> {
         let mut reader = JsonReader::new(text, "");
-        let mut asked = Self::default();
+        let mut envelope = Self::default();
         let mut type_seen = false;
-        let read = reader.object("an object with `type`", |reader, name| match name {
+        let result = reader.object("an object with `type`", |reader, name| match name {
             "type" => {
                 type_seen = true;
-                asked.kind = read_kind(reader)?;
+                envelope.kind = read_kind(reader)?;
                 Ok(())
             }
             "request_id" => {
-                asked.request_id = read_request_id(reader)?;
+                envelope.request_id = read_request_id(reader)?;
                 Ok(())
             }
             "at_least" => {
                 if !reader.null()? {
-                    asked.at_least = reader.integer(0..=u64::MAX)?.map(SystemVersion);
+                    envelope.at_least = reader.integer(0..=u64::MAX)?.map(SystemVersion);
                 }
                 Ok(())
             }
             _ => reader.skip(),
         });
-        let is_object = match read.and_then(|is_object| reader.finish().map(|()| is_object)) {
+        let is_object = match result.and_then(|is_object| reader.finish().map(|()| is_object)) {
             Ok(is_object) => is_object,
-            Err(malformed) => return Err((asked, Box::new(malformed.into()))),
+            Err(error) => return Err((envelope, Box::new(error.into()))),
         };
         if is_object && !type_seen {
-            reader.faults.push(absent("", "type", &expected_kinds()));
+            reader.errors.push(missing_field("", "type", &expected_kinds()));
         }
-        match asked.kind {
-            Some(kind) if reader.faults.is_empty() => Ok((kind, asked)),
+        match envelope.kind {
+            Some(kind) if reader.errors.is_empty() => Ok((kind, envelope)),
             _ => {
-                let problem = Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults);
-                Err((asked, Box::new(problem)))
+                let problem =
+                    Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors);
+                Err((envelope, Box::new(problem)))
             }
         }
     }
@@ -142,32 +143,32 @@ fn expected_kinds() -> String {
     format!("the type of the message, one of {}", names.join(", "))
 }
 
-fn read_kind(reader: &mut JsonReader<'_>) -> Result<Option<MessageKind>, Malformed> {
+fn read_kind(reader: &mut JsonReader<'_>) -> Result<Option<MessageKind>, SyntaxError> {
     let expected = expected_kinds();
     let found = reader.describe()?;
     let Some(name) = reader.string(&expected)? else { return Ok(None) };
-    let kind = MessageKind::named(&name);
+    let kind = MessageKind::from_name(&name);
     if kind.is_none() {
         let expected = match closest(&name, &MessageKind::NAMES) {
-            Some(meant) => format!("{expected}; did you mean \"{meant}\"?"),
+            Some(suggestion) => format!("{expected}; did you mean \"{suggestion}\"?"),
             None => expected,
         };
-        reader.fault(expected, found);
+        reader.push_error(expected, found);
     }
     Ok(kind)
 }
 
-fn read_request_id(reader: &mut JsonReader<'_>) -> Result<Option<RequestId>, Malformed> {
+fn read_request_id(reader: &mut JsonReader<'_>) -> Result<Option<RequestId>, SyntaxError> {
     if reader.null()? {
         return Ok(None);
     }
-    if reader.peek()? == Kind::Number {
+    if reader.peek()? == ValueKind::Number {
         return Ok(reader.integer(0..=u64::MAX)?.map(RequestId::Number));
     }
-    let expected = format!("a text of at most {REQUEST_ID_BYTES_MAX} bytes, or a number");
+    let expected = format!("a text of at most {MAX_REQUEST_ID_BYTES} bytes, or a number");
     let Some(text) = reader.string(&expected)? else { return Ok(None) };
-    if text.len() > REQUEST_ID_BYTES_MAX {
-        reader.fault(expected, format!("{} bytes", text.len()));
+    if text.len() > MAX_REQUEST_ID_BYTES {
+        reader.push_error(expected, format!("{} bytes", text.len()));
         return Ok(None);
     }
     Ok(Some(RequestId::Text(text.into_owned())))
@@ -190,7 +191,7 @@ impl SessionRequest {
     /// # Errors
     /// A problem that names every fault found, by JSON pointer.
     pub fn read(kind: MessageKind, text: &str) -> Result<Self, Problem> {
-        let mut members = Members::default();
+        let mut fields = Fields::default();
         let known: &[&'static str] = match kind {
             MessageKind::Subscribe => &[
                 "type",
@@ -205,32 +206,32 @@ impl SessionRequest {
         let mut reader = JsonReader::new(text, "");
         reader.object("an object with `session_id`", |reader, name| {
             match known.contains(&name) {
-                true => members.read(reader, name),
+                true => fields.read(reader, name),
                 false => {
-                    members.warnings.push(unknown_member(reader, name, known));
+                    fields.warnings.push(unknown_field_warning(reader, name, known));
                     reader.skip()
                 }
             }
         })?;
         reader.finish()?;
-        if !members.session_seen {
-            reader.faults.push(absent("", "session_id", "the id of a session, a UUID"));
+        if !fields.session_seen {
+            reader.errors.push(missing_field("", "session_id", "the id of a session, a UUID"));
         }
-        let Members { session, from_sequence, include_solution, warnings, .. } = members;
+        let Fields { session, from_sequence, include_solution, warnings, .. } = fields;
         match session {
-            Some(session) if reader.faults.is_empty() => Ok(Self {
+            Some(session) if reader.errors.is_empty() => Ok(Self {
                 session,
                 from_sequence,
                 include_solution: include_solution.unwrap_or(true),
                 warnings,
             }),
-            _ => Err(Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults)),
+            _ => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors)),
         }
     }
 }
 
 #[derive(Default)]
-struct Members {
+struct Fields {
     session: Option<SessionId>,
     session_seen: bool,
     from_sequence: Option<FrameSequence>,
@@ -238,8 +239,8 @@ struct Members {
     warnings: Vec<Warning>,
 }
 
-impl Members {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+impl Fields {
+    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         match name {
             "session_id" => {
                 self.session_seen = true;
@@ -272,15 +273,15 @@ pub fn read_token(text: &str) -> Result<String, Problem> {
         _ => reader.skip(),
     })?;
     reader.finish()?;
-    if token.is_none() && reader.faults.is_empty() {
-        reader.faults.push(absent("", "token", EXPECTED));
+    if token.is_none() && reader.errors.is_empty() {
+        reader.errors.push(missing_field("", "token", EXPECTED));
     }
-    token.ok_or_else(|| Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults))
+    token.ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
 }
 
 /// Warnings without those of the members that every message may have, which the readers of bodies do not
 /// know.
-pub fn without_envelope(mut warnings: Vec<Warning>) -> Vec<Warning> {
+pub fn drop_envelope_warnings(mut warnings: Vec<Warning>) -> Vec<Warning> {
     warnings.retain(|warning| {
         !["/type", "/request_id", "/at_least"].contains(&warning.pointer.as_str())
     });
@@ -288,14 +289,14 @@ pub fn without_envelope(mut warnings: Vec<Warning>) -> Vec<Warning> {
 }
 
 /// The problem of a request for a session that this socket follows already, or does not follow.
-pub fn wrong_session(expected: &str, session: SessionId) -> Problem {
-    let mut faults = Faults::default();
-    faults.push(Fault {
+pub fn subscription_problem(expected: &str, session: SessionId) -> Problem {
+    let mut errors = FieldErrors::default();
+    errors.push(FieldError {
         pointer: "/session_id".to_owned(),
         expected: expected.to_owned(),
         found: session.to_string(),
     });
-    Problem::of_faults(ProblemKind::InvalidRequest, &faults)
+    Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)
 }
 
 #[cfg(test)]
@@ -303,46 +304,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_says_what_it_is_wherever_it_says_so() {
+    fn type_field_may_appear_anywhere() {
         let text = r#"{"matrix": [[{"type": "x"}]], "request_id": 7, "type": "solve_request"}"#;
-        let (kind, asked) = Asked::read(text).unwrap();
+        let (kind, envelope) = RequestEnvelope::result(text).unwrap();
         assert_eq!(kind, MessageKind::SolveRequest);
-        assert_eq!(asked.request_id, Some(RequestId::Number(7)));
+        assert_eq!(envelope.request_id, Some(RequestId::Number(7)));
         for name in MessageKind::NAMES {
             let text = format!(r#"{{"type": "{name}"}}"#);
-            assert_eq!(Asked::read(&text).unwrap().0.as_str(), name);
+            assert_eq!(RequestEnvelope::result(&text).unwrap().0.as_str(), name);
         }
     }
 
     #[test]
-    fn what_is_no_message_is_named_and_keeps_its_id() {
-        let refused = |text: &str| {
-            let (asked, problem) = Asked::read(text).unwrap_err();
+    fn invalid_message_keeps_its_request_id() {
+        let rejected = |text: &str| {
+            let (envelope, problem) = RequestEnvelope::result(text).unwrap_err();
             let pointer = problem.errors.first().map(|entry| entry.pointer.clone());
-            (asked.request_id.is_some(), problem.kind, pointer.unwrap_or_default())
+            (envelope.request_id.is_some(), problem.kind, pointer.unwrap_or_default())
         };
         let invalid = ProblemKind::InvalidRequest;
-        assert_eq!(refused("{}"), (false, invalid, "/type".into()));
-        assert_eq!(refused("[]"), (false, invalid, String::new()));
+        assert_eq!(rejected("{}"), (false, invalid, "/type".into()));
+        assert_eq!(rejected("[]"), (false, invalid, String::new()));
         let id = r#""request_id": "a""#;
         assert_eq!(
-            refused(&format!("{{{id}, \"type\": \"sub\"}}")),
+            rejected(&format!("{{{id}, \"type\": \"sub\"}}")),
             (true, invalid, "/type".into())
         );
-        assert_eq!(refused(&format!("{{{id}, \"type\": 1}}")), (true, invalid, "/type".into()));
+        assert_eq!(rejected(&format!("{{{id}, \"type\": 1}}")), (true, invalid, "/type".into()));
         let malformed = ProblemKind::MalformedBody;
-        assert_eq!(refused(&format!("{{{id}, \"type\": }}")), (true, malformed, "/type".into()));
+        assert_eq!(rejected(&format!("{{{id}, \"type\": }}")), (true, malformed, "/type".into()));
         let long = format!(r#"{{"type": "ping", "request_id": "{}"}}"#, "a".repeat(129));
-        assert_eq!(refused(&long), (false, invalid, "/request_id".into()));
-        let (_, problem) = Asked::read(r#"{"type": "subscibe"}"#).unwrap_err();
+        assert_eq!(rejected(&long), (false, invalid, "/request_id".into()));
+        let (_, problem) = RequestEnvelope::result(r#"{"type": "subscibe"}"#).unwrap_err();
         assert!(problem.detail.contains("did you mean \"subscribe\""), "{}", problem.detail);
     }
 
     #[test]
-    fn requests_about_a_session_are_read_with_their_faults() {
+    fn session_requests_are_parsed_and_validated() {
         const ID: &str = "6f9f1c9e-5b0a-4c7e-8f57-0c9d7a1b2c3d";
-        let read = |kind, members: &str| {
-            SessionRequest::read(kind, &format!(r#"{{"session_id": "{ID}"{members}}}"#))
+        let read = |kind, fields: &str| {
+            SessionRequest::read(kind, &format!(r#"{{"session_id": "{ID}"{fields}}}"#))
         };
         let subscribe = MessageKind::Subscribe;
         let plain = read(subscribe, "").unwrap();
@@ -352,11 +353,11 @@ mod tests {
         assert!(full.warnings.is_empty());
         let cancel = read(MessageKind::Cancel, r#", "from_sequence": 5"#).unwrap();
         assert_eq!(cancel.warnings[0].pointer, "/from_sequence");
-        let wrong = read(subscribe, r#", "from_sequence": -1"#).unwrap_err();
-        assert_eq!(wrong.errors[0].pointer, "/from_sequence");
+        let error = read(subscribe, r#", "from_sequence": -1"#).unwrap_err();
+        assert_eq!(error.errors[0].pointer, "/from_sequence");
         for text in ["{}", r#"{"session_id": "x"}"#, r#"{"session_id": 3}"#] {
-            let wrong = SessionRequest::read(subscribe, text).unwrap_err();
-            assert_eq!(wrong.errors[0].pointer, "/session_id", "{text}");
+            let error = SessionRequest::read(subscribe, text).unwrap_err();
+            assert_eq!(error.errors[0].pointer, "/session_id", "{text}");
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::protocol::warning::Warning;
 
 /// The current solution of a session.
 #[derive(Serialize, JsonSchema)]
-pub struct SolutionDocument<'a> {
+pub struct SolutionResponse<'a> {
     pub session_id: SessionId,
     /// Whether `x` solves the requested version, or the current one if none was requested.
     pub settled: bool,
@@ -55,7 +55,7 @@ pub struct Residual {
 
 /// The outcome of a solve.
 #[derive(Serialize, JsonSchema)]
-pub struct SolveDocument<'a> {
+pub struct SolveResponse<'a> {
     pub session_id: SessionId,
     pub converged: bool,
     pub end_reason: EndReason,

@@ -2,18 +2,18 @@
 //! may take hundreds of milliseconds for large systems: run it on a thread that serves nobody else.
 
 use weir_solver::Options;
-use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemFault};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
 
 use crate::ids::SessionId;
-use crate::protocol::json::{Fault, JsonReader, Malformed};
-use crate::protocol::matrix::{MatrixPlaces, MatrixRequest, read_matrix, unknown_member};
-use crate::protocol::options::{RequestOptions, located, not_acted_on};
+use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
+use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
+use crate::protocol::options::{RequestOptions, locate_option_error, unused_field_warning};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 
 /// Members of the request that are read; `type` and those not acted on are known, too.
-pub(super) const MEMBERS: [&str; 8] =
+pub(super) const FIELDS: [&str; 8] =
     ["type", "session_id", "matrix", "vector", "method", "options", "initial_guess", "flow_nexus"];
 
 /// A request whose members have the right types; whether they are a system is checked by
@@ -28,12 +28,12 @@ pub struct SolveRequest {
     pub options: Options,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
-    pub places: MatrixPlaces,
+    pub pointers: MatrixPointers,
 }
 
 /// What is to be solved, and how.
 #[derive(Debug)]
-pub struct Asked {
+pub struct PreparedSolve {
     pub system: LinearSystem,
     pub initial_guess: Option<Vec<f64>>,
     pub options: Options,
@@ -48,37 +48,39 @@ impl SolveRequest {
     /// # Errors
     /// A problem that names every fault found, by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        Self::from_json_beside(RequestOptions::default(), body)
+        Self::from_json_with_options(RequestOptions::default(), body)
     }
 
     /// The same where options came beside the body; those in the body come first.
     ///
     /// # Errors
     /// As [`from_json`](Self::from_json).
-    pub fn from_json_beside(options: RequestOptions, body: &[u8]) -> Result<Self, Problem> {
-        let text = text_of(body)?;
+    pub fn from_json_with_options(options: RequestOptions, body: &[u8]) -> Result<Self, Problem> {
+        let text = decode_utf8(body)?;
         let mut reader = JsonReader::new(text, "");
-        let mut members = Members { options, ..Members::default() };
+        let mut fields = Fields { options, ..Fields::default() };
         let is_object = reader.object("an object with `matrix` and `vector`", |reader, name| {
-            members.read(reader, name)
+            fields.read(reader, name)
         })?;
         reader.finish()?;
         if is_object {
-            members.check_presence(&mut reader);
+            fields.check_required(&mut reader);
         }
-        let faults = &mut reader.faults;
-        let option_faults = members.options.solve.faults();
-        option_faults.into_iter().for_each(|fault| faults.push(located("/options/", fault)));
-        let Members { matrix: Some(matrix), vector, .. } = members else {
-            return Err(Problem::of_faults(ProblemKind::InvalidRequest, faults));
+        let errors = &mut reader.errors;
+        let option_errors = fields.options.solve.errors();
+        option_errors
+            .into_iter()
+            .for_each(|error| errors.push(locate_option_error("/options/", error)));
+        let Fields { matrix: Some(matrix), vector, .. } = fields else {
+            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, errors));
         };
         let vector = vector.unwrap_or_default();
-        if !faults.is_empty() {
-            return Err(Problem::of_faults(ProblemKind::InvalidRequest, faults));
+        if !errors.is_empty() {
+            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, errors));
         }
-        let MatrixRequest { rows, cols, arrays, places } = matrix;
-        let RequestOptions { solve, stream, warnings } = members.options;
-        let initial_guess = members.initial_guess;
+        let MatrixRequest { rows, cols, arrays, pointers } = matrix;
+        let RequestOptions { solve, stream, warnings } = fields.options;
+        let initial_guess = fields.initial_guess;
         Ok(Self {
             rows,
             cols,
@@ -88,7 +90,7 @@ impl SolveRequest {
             options: solve,
             stream,
             warnings,
-            places,
+            pointers,
         })
     }
 
@@ -96,17 +98,17 @@ impl SolveRequest {
     ///
     /// # Errors
     /// A problem that names every fault of the system.
-    pub fn assemble(self) -> Result<Asked, Problem> {
-        let Self { rows, cols, arrays, vector, initial_guess, options, stream, warnings, places } =
+    pub fn assemble(self) -> Result<PreparedSolve, Problem> {
+        let Self { rows, cols, arrays, vector, initial_guess, options, stream, warnings, pointers } =
             self;
         let system = LinearSystem::assemble(rows, cols, arrays, vector)
-            .map_err(|faults| invalid_system(&places, faults))?;
-        Ok(Asked { system, initial_guess, options, stream, warnings })
+            .map_err(|errors| invalid_system(&pointers, errors))?;
+        Ok(PreparedSolve { system, initial_guess, options, stream, warnings })
     }
 }
 
 /// The text of a JSON body, without the byte order mark that Windows programs put before it.
-pub(super) fn text_of(body: &[u8]) -> Result<&str, Problem> {
+pub(super) fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
     let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
     std::str::from_utf8(body).map_err(|error| {
         let detail = format!("the body is not UTF-8 from byte {} on", error.valid_up_to());
@@ -115,13 +117,13 @@ pub(super) fn text_of(body: &[u8]) -> Result<&str, Problem> {
 }
 
 /// The id of a session; none, and a fault, where it is something else.
-pub(super) fn read_session(reader: &mut JsonReader<'_>) -> Result<Option<SessionId>, Malformed> {
+pub(super) fn read_session(reader: &mut JsonReader<'_>) -> Result<Option<SessionId>, SyntaxError> {
     const EXPECTED: &str = "the id of a session, a UUID";
     let found = reader.describe()?;
     let Some(text) = reader.string(EXPECTED)? else { return Ok(None) };
     let session = text.parse().ok();
     if session.is_none() {
-        reader.fault(EXPECTED, found);
+        reader.push_error(EXPECTED, found);
     }
     Ok(session)
 }
@@ -130,20 +132,20 @@ pub(super) fn read_session(reader: &mut JsonReader<'_>) -> Result<Option<Session
 pub(super) const VECTOR_EXPECTED: &str = "the right-hand side, an array of numbers";
 
 /// The fault that a member is missing.
-pub(super) fn absent(place: &str, name: &str, expected: &str) -> Fault {
+pub(super) fn missing_field(parent: &str, name: &str, expected: &str) -> FieldError {
     let (expected, found) = (expected.to_owned(), "nothing".to_owned());
-    Fault { pointer: format!("{place}/{name}"), expected, found }
+    FieldError { pointer: format!("{parent}/{name}"), expected, found }
 }
 
 /// The problem of arrays that are not a system.
-pub fn invalid_system(places: &MatrixPlaces, faults: Vec<SystemFault>) -> Problem {
-    let mut located = crate::protocol::json::Faults::default();
-    faults.into_iter().for_each(|fault| located.push(places.locate(fault)));
-    Problem::of_faults(ProblemKind::InvalidSystem, &located)
+pub fn invalid_system(pointers: &MatrixPointers, errors: Vec<SystemError>) -> Problem {
+    let mut field_errors = crate::protocol::json::FieldErrors::default();
+    errors.into_iter().for_each(|error| field_errors.push(pointers.locate(error)));
+    Problem::from_field_errors(ProblemKind::InvalidSystem, &field_errors)
 }
 
 #[derive(Default)]
-struct Members {
+struct Fields {
     matrix: Option<MatrixRequest>,
     vector: Option<Vec<f64>>,
     initial_guess: Option<Vec<f64>>,
@@ -152,8 +154,8 @@ struct Members {
     vector_seen: bool,
 }
 
-impl Members {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+impl Fields {
+    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         match name {
             "matrix" => {
                 self.matrix_seen = true;
@@ -170,7 +172,7 @@ impl Members {
             "type" => {
                 let found = reader.describe()?;
                 if reader.string("\"solve_request\"")?.is_some_and(|text| text != "solve_request") {
-                    reader.fault("the string \"solve_request\"", found);
+                    reader.push_error("the string \"solve_request\"", found);
                 }
             }
             "session_id" => {
@@ -182,10 +184,11 @@ impl Members {
             }
             "flow_nexus" if reader.null()? => {}
             "flow_nexus" => {
-                reader.object("an object", |reader, name| self.read_of_swarm(reader, name))?;
+                reader
+                    .object("an object", |reader, name| self.read_flow_nexus_field(reader, name))?;
             }
             _ => {
-                self.options.warnings.push(unknown_member(reader, name, &MEMBERS));
+                self.options.warnings.push(unknown_field_warning(reader, name, &FIELDS));
                 reader.skip()?;
             }
         }
@@ -193,12 +196,16 @@ impl Members {
     }
 
     /// Reads a member of `flow_nexus`.
-    fn read_of_swarm(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+    fn read_flow_nexus_field(
+        &mut self,
+        reader: &mut JsonReader<'_>,
+        name: &str,
+    ) -> Result<(), SyntaxError> {
         if name == "cost_aggregation" {
             return self.options.read(reader, name);
         }
         if name != "swarm_topology" {
-            self.options.warnings.push(not_acted_on(reader));
+            self.options.warnings.push(unused_field_warning(reader));
             return reader.skip();
         }
         if !reader.null()?
@@ -213,14 +220,14 @@ impl Members {
         Ok(())
     }
 
-    fn check_presence(&self, reader: &mut JsonReader<'_>) {
-        let members = [
+    fn check_required(&self, reader: &mut JsonReader<'_>) {
+        let fields = [
             ("matrix", self.matrix_seen, "a matrix"),
             ("vector", self.vector_seen, VECTOR_EXPECTED),
         ];
-        for (name, seen, expected) in members {
+        for (name, seen, expected) in fields {
             if !seen {
-                reader.faults.push(absent("", name, expected));
+                reader.errors.push(missing_field("", name, expected));
             }
         }
     }

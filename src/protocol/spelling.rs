@@ -20,7 +20,7 @@ mod tests {
     use super::closest;
 
     #[test]
-    fn slips_are_recognised_and_strangers_are_not() {
+    fn suggests_only_close_matches() {
         let known = ["tolerance", "max_iterations", "rows"];
         assert_eq!(closest("tolerence", &known), Some("tolerance"));
         assert_eq!(closest("max_iteration", &known), Some("max_iterations"));

@@ -24,9 +24,9 @@ pub struct FrameEvent {
 }
 
 /// The number in a `Last-Event-ID` that this session gave; `None` for any other text.
-pub fn sequence_of(last_event_id: &str, session: SessionId) -> Option<FrameSequence> {
-    let (named, sequence) = last_event_id.split_once(':')?;
-    (named.parse() == Ok(session)).then(|| sequence.parse().ok().map(FrameSequence))?
+pub fn parse_last_event_id(last_event_id: &str, session: SessionId) -> Option<FrameSequence> {
+    let (id, sequence) = last_event_id.split_once(':')?;
+    (id.parse() == Ok(session)).then(|| sequence.parse().ok().map(FrameSequence))?
 }
 
 /// Appends what stands before the frame's JSON line. The id is the session's and the frame's, so that

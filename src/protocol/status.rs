@@ -6,7 +6,7 @@ use weir_solver::{MethodName, PreconditionerName};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::Tenant;
-use crate::policy::residuals::{Course, ResidualHistory, Trend};
+use crate::policy::residuals::{ResidualHistory, Trend, TrendDirection};
 use crate::protocol::certification::{Contradiction, ValidatorStatus};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
@@ -72,7 +72,7 @@ pub struct SessionStatus {
 
 /// `GET /api/v1/sessions/{id}/residuals`: the states that a session has announced last, oldest first.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
-pub struct ResidualCourse {
+pub struct ResidualHistoryResponse {
     /// Iterations of all methods, of each state.
     pub iterations: Vec<u64>,
     /// True `‖b − A x‖₂` of each state.
@@ -81,7 +81,7 @@ pub struct ResidualCourse {
     pub trend: Option<ResidualTrend>,
 }
 
-impl From<&ResidualHistory> for ResidualCourse {
+impl From<&ResidualHistory> for ResidualHistoryResponse {
     fn from(history: &ResidualHistory) -> Self {
         Self {
             iterations: history.iter().map(|state| state.iteration).collect(),
@@ -95,7 +95,7 @@ impl From<&ResidualHistory> for ResidualCourse {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ResidualTrend {
     /// `falling`, `flat` or `rising`.
-    pub direction: Course,
+    pub direction: TrendDirection,
     /// The factor from one announced state to the next.
     pub factor: f64,
     /// States that it is read from.
@@ -104,7 +104,7 @@ pub struct ResidualTrend {
 
 impl From<Trend> for ResidualTrend {
     fn from(trend: Trend) -> Self {
-        let Trend { course: direction, factor, states } = trend;
+        let Trend { direction, factor, states } = trend;
         Self { direction, factor, states }
     }
 }
@@ -157,7 +157,7 @@ pub struct NodeStatus {
 /// `GET /api/v1/health`.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct Health {
-    pub status: HealthName,
+    pub status: HealthStatus,
     /// Of the server.
     pub version: &'static str,
     pub node: NodeStatus,
@@ -165,7 +165,7 @@ pub struct Health {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum HealthName {
+pub enum HealthStatus {
     Ok,
     /// It takes sessions and cannot keep all of them.
     Degraded,
@@ -177,9 +177,9 @@ impl From<NodeStatus> for Health {
     fn from(node: NodeStatus) -> Self {
         let is_degraded = |store: &StoreStatus| store.failing || store.unreadable_sessions > 0;
         let status = match &node.store {
-            _ if node.draining => HealthName::Draining,
-            Some(store) if is_degraded(store) => HealthName::Degraded,
-            Some(_) | None => HealthName::Ok,
+            _ if node.draining => HealthStatus::Draining,
+            Some(store) if is_degraded(store) => HealthStatus::Degraded,
+            Some(_) | None => HealthStatus::Ok,
         };
         Self { status, version: env!("CARGO_PKG_VERSION"), node }
     }
@@ -238,7 +238,7 @@ pub struct SwarmStatus {
     pub contradictions: Vec<Contradiction>,
     /// For callers who may read the figures of the node, where others can share its store.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub rejected_links: Option<RefusedLinks>,
+    pub rejected_links: Option<RejectedLinks>,
     /// Present while other servers may have taken over this server's sessions: the milliseconds since its lease expired.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated_ms: Option<u32>,
@@ -246,7 +246,7 @@ pub struct SwarmStatus {
 
 /// Connections with other servers that this one has ended since it started, by the reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct RefusedLinks {
+pub struct RejectedLinks {
     /// No lease shows the key of the other side.
     pub unknown_key: u64,
     /// The other side speaks a version that is not understood.

@@ -5,10 +5,10 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use weir_solver::advanced::XPartialMax;
+use weir_solver::advanced::PartialXLimit;
 
-use crate::policy::announcing::UpdateEvery;
 use crate::policy::cost_merge::CostAggregation;
+use crate::policy::publish_interval::UpdateEvery;
 use crate::policy::verification;
 use crate::protocol::feeds::FeedCursor;
 
@@ -18,7 +18,7 @@ pub struct StreamOptions {
     /// The solve ends with `time_budget` when it has run this long; `None` leaves it to
     /// `max_iterations`.
     pub time_budget: Option<Duration>,
-    pub max_x_partial_entries: XPartialMax,
+    pub max_x_partial_entries: PartialXLimit,
     pub update_every: UpdateEvery,
     /// Whether the whole of `x` is sent before the end.
     pub include_solution: bool,
@@ -46,7 +46,7 @@ impl Default for StreamOptions {
     fn default() -> Self {
         Self {
             time_budget: None,
-            max_x_partial_entries: XPartialMax::AtMost(16),
+            max_x_partial_entries: PartialXLimit::AtMost(16),
             update_every: UpdateEvery::Auto,
             include_solution: true,
             flush_interval: None,
@@ -56,12 +56,12 @@ impl Default for StreamOptions {
             cost_aggregation: CostAggregation::default(),
             swarm_enabled: false,
             verification_enabled: true,
-            verification_interval: verification::INTERVAL,
+            verification_interval: verification::DEFAULT_INTERVAL,
         }
     }
 }
 
 /// Longest time budget a client may ask for: the longest session there is (plan 1.4).
-pub const TIME_BUDGET_MAX: Duration = Duration::from_secs(3_600);
+pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(3_600);
 /// Longest time for which frames may be gathered.
-pub const FLUSH_INTERVAL_MAX: Duration = Duration::from_secs(1);
+pub const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(1);

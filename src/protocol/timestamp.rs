@@ -17,13 +17,13 @@ pub struct Timestamp {
 
 impl Timestamp {
     /// None where `earlier` is later.
-    pub fn since(self, earlier: Self) -> Duration {
+    pub fn duration_since(self, earlier: Self) -> Duration {
         let microseconds = self.unix_microseconds.saturating_sub(earlier.unix_microseconds);
         Duration::from_micros(u64::try_from(microseconds).unwrap_or(0))
     }
 
     /// Formats as `2025-09-19T19:26:51.605Z`. Saturates outside the years 0 to 9999.
-    pub fn rfc3339(self) -> [u8; 24] {
+    pub fn to_rfc3339(self) -> [u8; 24] {
         const YEAR_ZERO: i64 = -62_167_219_200_000_000;
         const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
         let time = jiff::Timestamp::from_microsecond(self.unix_microseconds.max(YEAR_ZERO))
@@ -42,7 +42,7 @@ impl Serialize for Timestamp {
         if !serializer.is_human_readable() {
             return serializer.serialize_i64(self.unix_microseconds);
         }
-        let text = self.rfc3339();
+        let text = self.to_rfc3339();
         serializer.serialize_str(std::str::from_utf8(&text).expect("digits and punctuation only"))
     }
 }
@@ -52,12 +52,12 @@ mod tests {
     use super::*;
 
     fn check(unix_microseconds: i64, expected: &str) {
-        let text = Timestamp { unix_microseconds }.rfc3339();
+        let text = Timestamp { unix_microseconds }.to_rfc3339();
         assert_eq!(std::str::from_utf8(&text).unwrap(), expected);
     }
 
     #[test]
-    fn timestamps_agree_with_the_calendar() {
+    fn formats_known_timestamps() {
         check(0, "1970-01-01T00:00:00.000Z");
         check(1_758_310_011_605_000, "2025-09-19T19:26:51.605Z");
         check(951_782_399_999_999, "2000-02-28T23:59:59.999Z");

@@ -2,13 +2,13 @@
 //! beside it, in it or none, and options. Where the files stood in the request is `http`'s business.
 
 use weir_formats::matrix_file::{self, MatrixFileError};
-use weir_formats::matrix_market::{MarketMatrix, MatrixMarketError, ReadLimits};
+use weir_formats::matrix_market::{MatrixMarketError, RawMatrix, ReadLimits};
 use weir_formats::numpy::NumpyError;
-use weir_solver::advanced::matrix_faults;
+use weir_solver::advanced::matrix_errors;
 
 use crate::protocol::json::JsonReader;
-use crate::protocol::matrix::MatrixPlaces;
-use crate::protocol::options::{RequestOptions, located};
+use crate::protocol::matrix::MatrixPointers;
+use crate::protocol::options::{RequestOptions, locate_option_error};
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::protocol::solve::{SolveRequest, invalid_system};
 use crate::protocol::warning::Warning;
@@ -24,20 +24,19 @@ impl SolveRequest {
         vector: Option<&[u8]>,
         options: RequestOptions,
     ) -> Result<Self, Problem> {
-        let MarketMatrix { rows, cols, arrays, rhs } =
+        let RawMatrix { rows, cols, arrays, rhs } =
             matrix_file::read_matrix(matrix, ReadLimits::default())
-                .map_err(|error| of_file("matrix", &error))?;
-        let places = MatrixPlaces::of_files();
+                .map_err(|error| file_problem("matrix", &error))?;
+        let pointers = MatrixPointers::for_files();
         // A file of one line can claim any number of rows: check before `b` is made of it.
-        let faults = matrix_faults(rows, cols, &arrays);
-        if !faults.is_empty() {
-            return Err(invalid_system(&places, faults));
+        let errors = matrix_errors(rows, cols, &arrays);
+        if !errors.is_empty() {
+            return Err(invalid_system(&pointers, errors));
         }
         let RequestOptions { solve, stream, mut warnings } = options;
         let vector = match (vector, rhs) {
-            (Some(vector), _) => {
-                matrix_file::read_rhs(vector, rows).map_err(|error| of_file("vector", &error))?
-            }
+            (Some(vector), _) => matrix_file::read_rhs(vector, rows)
+                .map_err(|error| file_problem("vector", &error))?,
             (None, Some(rhs)) => rhs,
             (None, None) => {
                 let detail = "no right-hand side was sent: b is all ones".to_owned();
@@ -54,7 +53,7 @@ impl SolveRequest {
             options: solve,
             stream,
             warnings,
-            places,
+            pointers,
         })
     }
 }
@@ -64,25 +63,29 @@ impl RequestOptions {
     ///
     /// # Errors
     /// A problem that names each option that cannot be used.
-    pub fn with_json(self, text: &[u8], place: &str) -> Result<Self, Problem> {
+    pub fn with_json(self, text: &[u8], part: &str) -> Result<Self, Problem> {
         let text = std::str::from_utf8(text).map_err(|_| {
-            Problem::new(ProblemKind::MalformedBody, format!("`{place}` is not UTF-8"))
+            Problem::new(ProblemKind::MalformedBody, format!("`{part}` is not UTF-8"))
         })?;
         let mut options = self;
-        let mut reader = JsonReader::new(text, place);
+        let mut reader = JsonReader::new(text, part);
         options.read_all(&mut reader)?;
         reader.finish()?;
-        let prefix = format!("{place}/");
-        let faults = &mut reader.faults;
-        options.solve.faults().into_iter().for_each(|fault| faults.push(located(&prefix, fault)));
-        match faults.is_empty() {
+        let prefix = format!("{part}/");
+        let errors = &mut reader.errors;
+        options
+            .solve
+            .errors()
+            .into_iter()
+            .for_each(|error| errors.push(locate_option_error(&prefix, error)));
+        match errors.is_empty() {
             true => Ok(options),
-            false => Err(Problem::of_faults(ProblemKind::InvalidRequest, faults)),
+            false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, errors)),
         }
     }
 }
 
-fn of_file(file: &str, error: &MatrixFileError) -> Problem {
+fn file_problem(file: &str, error: &MatrixFileError) -> Problem {
     let kind = match error {
         MatrixFileError::Text(MatrixMarketError::RhsShape { .. }) => ProblemKind::InvalidSystem,
         MatrixFileError::Text(MatrixMarketError::TooLarge { .. }) => ProblemKind::BodyTooLarge,

@@ -9,23 +9,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ProbeId, SessionId, SystemVersion};
 use crate::policy::verification::{
-    CONFIDENCE, Claim, Faults as RowFaults, PROBES, PROBES_MAX, Verdict,
+    CONFIDENCE, Claim, DEFAULT_PROBES, MAX_PROBES, RowFaults, Verdict,
 };
-use crate::protocol::certificate::NONCE_MAX;
+use crate::protocol::certificate::MAX_NONCE_CHARS;
 use crate::protocol::certification::{
-    CertificateRequest, Certification, DEADLINE, DEADLINE_MAX, Wanted,
+    CertificateRequest, Certification, DEFAULT_TIMEOUT, Freshness, MAX_TIMEOUT,
 };
-use crate::protocol::json::{Fault, Faults, JsonReader, Malformed, finite};
-use crate::protocol::matrix::unknown_member;
+use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, finite};
+use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::{absent, read_session, text_of};
+use crate::protocol::solve::{decode_utf8, missing_field, read_session};
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 
 /// Most rows that one request may name.
-pub const ROWS_MAX: usize = 10_000;
+pub const MAX_ROWS: usize = 10_000;
 
-pub(super) const MEMBERS: [&str; 8] = [
+pub(super) const FIELDS: [&str; 8] = [
     "session_id",
     "probe_count",
     "rows",
@@ -40,7 +40,7 @@ pub(super) const MEMBERS: [&str; 8] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifyRequest {
     pub session: SessionId,
-    pub looks_at: LooksAt,
+    pub selection: RowSelection,
     /// What is wanted of the validators beside.
     pub certificate: Option<CertificateRequest>,
     pub warnings: Vec<Warning>,
@@ -48,7 +48,7 @@ pub struct VerifyRequest {
 
 /// Which rows are to be looked at.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LooksAt {
+pub enum RowSelection {
     /// So many probes of rows that the node draws.
     Probes(usize),
     /// These, distinct and in ascending order.
@@ -57,7 +57,7 @@ pub enum LooksAt {
 }
 
 #[derive(Default)]
-struct Members {
+struct Fields {
     session: Option<SessionId>,
     probes: Option<u64>,
     rows: Option<Vec<u32>>,
@@ -76,52 +76,54 @@ impl VerifyRequest {
     /// # Errors
     /// A problem that names every fault found, by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        let text = text_of(body)?;
+        let text = decode_utf8(body)?;
         let mut reader = JsonReader::new(text, "");
-        let mut members = Members::default();
+        let mut fields = Fields::default();
         let is_object = reader
-            .object("an object with `session_id`", |reader, name| members.read(reader, name))?;
+            .object("an object with `session_id`", |reader, name| fields.read(reader, name))?;
         reader.finish()?;
-        if is_object && !members.seen.contains(&"session_id") {
+        if is_object && !fields.seen.contains(&"session_id") {
             let expected = "the id of a live session, a UUID";
-            reader.faults.push(absent("", "session_id", expected));
+            reader.errors.push(missing_field("", "session_id", expected));
         }
-        members.check_choice(&mut reader.faults);
-        let certificate = members.certificate_request();
-        let Members { session: Some(session), probes, rows, exhaustive, warnings, .. } = members
+        fields.check_single_selection(&mut reader.errors);
+        let certificate = fields.certificate_request();
+        let Fields { session: Some(session), probes, rows, exhaustive, warnings, .. } = fields
         else {
-            return Err(Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults));
+            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
         };
-        if !reader.faults.is_empty() {
-            return Err(Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults));
+        if !reader.errors.is_empty() {
+            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
         }
-        let looks_at = match (rows, exhaustive) {
-            (_, true) => LooksAt::All,
+        let selection = match (rows, exhaustive) {
+            (_, true) => RowSelection::All,
             (Some(rows), false) => {
                 let distinct: BTreeSet<u32> = rows.into_iter().collect();
-                LooksAt::Rows(distinct.into_iter().collect())
+                RowSelection::Rows(distinct.into_iter().collect())
             }
-            (None, false) => LooksAt::Probes(probes.map_or(PROBES, |probes| probes as usize)),
+            (None, false) => {
+                RowSelection::Probes(probes.map_or(DEFAULT_PROBES, |probes| probes as usize))
+            }
         };
-        Ok(Self { session, looks_at, certificate, warnings })
+        Ok(Self { session, selection, certificate, warnings })
     }
 }
 
-impl Members {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+impl Fields {
+    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         match name {
             "session_id" => {
                 self.seen.push("session_id");
                 self.session = read_session(reader)?;
             }
-            _ if MEMBERS.contains(&name) && reader.null()? => {}
+            _ if FIELDS.contains(&name) && reader.null()? => {}
             "certificate" => self.certificate = reader.boolean()?.unwrap_or_default(),
             "nonce" => self.nonce = read_nonce(reader)?,
-            "wait_ms" => self.wait_ms = reader.integer(1..=DEADLINE_MAX.as_millis() as u64)?,
+            "wait_ms" => self.wait_ms = reader.integer(1..=MAX_TIMEOUT.as_millis() as u64)?,
             "include_solution" => self.include_solution = reader.boolean()?,
             "probe_count" => {
                 self.seen.push("probe_count");
-                self.probes = reader.integer(1..=PROBES_MAX as u64)?;
+                self.probes = reader.integer(1..=MAX_PROBES as u64)?;
             }
             "rows" => {
                 self.seen.push("rows");
@@ -129,7 +131,7 @@ impl Members {
             }
             "exhaustive" => self.exhaustive = reader.boolean()?.unwrap_or_default(),
             _ => {
-                self.warnings.push(unknown_member(reader, name, &MEMBERS));
+                self.warnings.push(unknown_field_warning(reader, name, &FIELDS));
                 reader.skip()?;
             }
         }
@@ -148,14 +150,14 @@ impl Members {
             self.warnings.push(Warning { pointer: pointer.to_owned(), detail });
         }
         self.certificate.then(|| CertificateRequest {
-            wanted: Wanted::Fresh(self.nonce.take().unwrap_or_default()),
+            freshness: Freshness::Fresh(self.nonce.take().unwrap_or_default()),
             include_solution: self.include_solution.unwrap_or_default(),
-            patience: self.wait_ms.map_or(DEADLINE, Duration::from_millis),
+            timeout: self.wait_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis),
         })
     }
 
     /// One way to choose rows at a time.
-    fn check_choice(&self, faults: &mut Faults) {
+    fn check_single_selection(&self, errors: &mut FieldErrors) {
         let chosen: Vec<&str> =
             ["probe_count", "rows"].into_iter().filter(|name| self.seen.contains(name)).collect();
         let expected = match (chosen.as_slice(), self.exhaustive) {
@@ -164,27 +166,27 @@ impl Members {
             (_, false) => "either `probe_count` or `rows`",
         };
         let (pointer, found) = (format!("/{}", chosen[chosen.len() - 1]), "both".to_owned());
-        faults.push(Fault { pointer, expected: expected.to_owned(), found });
+        errors.push(FieldError { pointer, expected: expected.to_owned(), found });
     }
 }
 
-fn read_nonce(reader: &mut JsonReader<'_>) -> Result<Option<String>, Malformed> {
+fn read_nonce(reader: &mut JsonReader<'_>) -> Result<Option<String>, SyntaxError> {
     let Some(nonce) = reader.string("a text that you have not used before")? else {
         return Ok(None);
     };
     let length = nonce.chars().count();
-    if length > NONCE_MAX {
-        reader.fault(format!("at most {NONCE_MAX} characters"), length.to_string());
+    if length > MAX_NONCE_CHARS {
+        reader.push_error(format!("at most {MAX_NONCE_CHARS} characters"), length.to_string());
     }
     Ok(Some(nonce.into()))
 }
 
-fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, Malformed> {
+fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, SyntaxError> {
     let (mut rows, mut count) = (vec![], 0);
     let is_array = reader.array("an array of rows that count from 0", |reader, _| {
         count += 1;
         // Bounded before they are kept.
-        if count > ROWS_MAX {
+        if count > MAX_ROWS {
             return reader.skip();
         }
         if let Some(row) = reader.integer(0..=u64::from(u32::MAX))? {
@@ -192,9 +194,9 @@ fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, Malformed>
         }
         Ok(())
     })?;
-    if is_array && !(1..=ROWS_MAX).contains(&count) {
-        let expected = format!("1 to {ROWS_MAX} rows; for all of them, `exhaustive`");
-        reader.fault(expected, format!("{count}"));
+    if is_array && !(1..=MAX_ROWS).contains(&count) {
+        let expected = format!("1 to {MAX_ROWS} rows; for all of them, `exhaustive`");
+        reader.push_error(expected, format!("{count}"));
     }
     Ok(is_array.then_some(rows))
 }
@@ -285,10 +287,12 @@ impl VerificationResult {
             escalated: false,
             faults: verdict.faults,
             detection: Detection {
-                one_row: verdict.reach.detection(1),
-                one_percent_of_rows: verdict.reach.detection(claim.order.div_ceil(100)),
+                one_row: verdict.coverage.detection_probability(1),
+                one_percent_of_rows: verdict
+                    .coverage
+                    .detection_probability(claim.order.div_ceil(100)),
                 confidence: CONFIDENCE,
-                rows: verdict.reach.detectable(),
+                rows: verdict.coverage.min_detectable(),
             },
             drift_detected: verdict.faults.untracked > 0,
             correction_applied: false,
@@ -299,7 +303,7 @@ impl VerificationResult {
 
 /// The result of a check that a client requested.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
-pub struct VerifyAnswer {
+pub struct VerifyResponse {
     #[schemars(extend("const" = Self::TYPE))]
     pub r#type: &'static str,
     pub session_id: SessionId,
@@ -312,7 +316,7 @@ pub struct VerifyAnswer {
     pub warnings: Vec<Warning>,
 }
 
-impl VerifyAnswer {
+impl VerifyResponse {
     pub const TYPE: &str = "verification_result";
 }
 
@@ -322,39 +326,39 @@ mod tests {
 
     const ID: &str = r#""session_id": "6f9f1c9e-5b0a-4c7e-8f57-0c9d7a1b2c3d""#;
 
-    fn read(members: &str) -> Result<VerifyRequest, Problem> {
-        VerifyRequest::from_json(format!("{{{ID}{members}}}").as_bytes())
+    fn read(fields: &str) -> Result<VerifyRequest, Problem> {
+        VerifyRequest::from_json(format!("{{{ID}{fields}}}").as_bytes())
     }
 
     #[test]
-    fn each_way_to_choose_rows_is_read() {
-        let looks_at = |members| read(members).unwrap().looks_at;
-        assert_eq!(looks_at(""), LooksAt::Probes(PROBES));
-        assert_eq!(looks_at(r#", "probe_count": 100"#), LooksAt::Probes(100));
-        assert_eq!(looks_at(r#", "rows": [7, 2, 7]"#), LooksAt::Rows(vec![2, 7]));
-        assert_eq!(looks_at(r#", "exhaustive": true, "rows": null"#), LooksAt::All);
+    fn parses_each_row_selection() {
+        let selection = |fields| read(fields).unwrap().selection;
+        assert_eq!(selection(""), RowSelection::Probes(DEFAULT_PROBES));
+        assert_eq!(selection(r#", "probe_count": 100"#), RowSelection::Probes(100));
+        assert_eq!(selection(r#", "rows": [7, 2, 7]"#), RowSelection::Rows(vec![2, 7]));
+        assert_eq!(selection(r#", "exhaustive": true, "rows": null"#), RowSelection::All);
         let unknown = read(r#", "probe_cuont": 3"#).unwrap();
         assert_eq!(unknown.warnings[0].pointer, "/probe_cuont");
         assert!(unknown.warnings[0].detail.contains("`probe_count`"));
     }
 
     #[test]
-    fn what_cannot_be_meant_is_named() {
+    fn invalid_fields_are_reported_by_pointer() {
         let pointer = |problem: Problem| problem.errors[0].pointer.clone();
-        let refused = |members: &str| pointer(read(members).unwrap_err());
-        assert_eq!(refused(r#", "probe_count": 0"#), "/probe_count");
-        assert_eq!(refused(r#", "probe_count": 101"#), "/probe_count");
-        assert_eq!(refused(r#", "rows": []"#), "/rows");
-        assert_eq!(refused(r#", "rows": [1, -2]"#), "/rows/1");
-        assert_eq!(refused(r#", "rows": [1], "probe_count": 3"#), "/rows");
-        assert_eq!(refused(r#", "exhaustive": true, "rows": [1]"#), "/rows");
-        assert_eq!(refused(r#", "exhaustive": 1"#), "/exhaustive");
-        let many = format!(r#", "rows": [{}1]"#, "1,".repeat(ROWS_MAX));
-        assert_eq!(refused(&many), "/rows");
+        let rejected = |fields: &str| pointer(read(fields).unwrap_err());
+        assert_eq!(rejected(r#", "probe_count": 0"#), "/probe_count");
+        assert_eq!(rejected(r#", "probe_count": 101"#), "/probe_count");
+        assert_eq!(rejected(r#", "rows": []"#), "/rows");
+        assert_eq!(rejected(r#", "rows": [1, -2]"#), "/rows/1");
+        assert_eq!(rejected(r#", "rows": [1], "probe_count": 3"#), "/rows");
+        assert_eq!(rejected(r#", "exhaustive": true, "rows": [1]"#), "/rows");
+        assert_eq!(rejected(r#", "exhaustive": 1"#), "/exhaustive");
+        let many = format!(r#", "rows": [{}1]"#, "1,".repeat(MAX_ROWS));
+        assert_eq!(rejected(&many), "/rows");
         let missing = VerifyRequest::from_json(b"{}").unwrap_err();
         assert_eq!(pointer(missing), "/session_id");
         assert_eq!(pointer(VerifyRequest::from_json(b"[]").unwrap_err()), "");
-        let odd = VerifyRequest::from_json(br#"{"session_id": "x"}"#).unwrap_err();
-        assert_eq!(pointer(odd), "/session_id");
+        let invalid = VerifyRequest::from_json(br#"{"session_id": "x"}"#).unwrap_err();
+        assert_eq!(pointer(invalid), "/session_id");
     }
 }

@@ -8,7 +8,7 @@ use actix::{Actor, Message};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use crate::runtime::tasks::first_of;
+use crate::runtime::tasks::race;
 
 /// The result of a handler that may have to wait. A message sent with `do_send` has no caller and runs to completion.
 pub struct Cancellable<T>(LocalBoxFuture<'static, T>);
@@ -23,8 +23,7 @@ impl<A: Actor, M: Message> MessageResponse<A, M> for Cancellable<M::Result> {
     fn handle(self, _: &mut A::Context, caller: Option<OneshotSender<M::Result>>) {
         actix_rt::spawn(async move {
             let Some(mut caller) = caller else { return drop(self.0.await) };
-            if let Some(response) = first_of(self.0.map(Some), caller.closed().map(|()| None)).await
-            {
+            if let Some(response) = race(self.0.map(Some), caller.closed().map(|()| None)).await {
                 drop(caller.send(response));
             }
         });

@@ -21,10 +21,10 @@ enum Source {
         origin: Instant,
     },
     /// Virtual. Wall time begins at `epoch`, and is wrong by so many microseconds.
-    Scenario {
+    Simulated {
         timeline: Timeline,
         epoch: Timestamp,
-        error: Arc<AtomicI64>,
+        skew: Arc<AtomicI64>,
     },
 }
 
@@ -39,31 +39,31 @@ impl Clock {
     }
 
     /// The time of a simulated world, whose wall clocks show `epoch` when it begins.
-    pub fn scenario(timeline: &Timeline, epoch: Timestamp) -> Self {
+    pub fn simulated(timeline: &Timeline, epoch: Timestamp) -> Self {
         let timeline = timeline.clone();
-        Self(Source::Scenario { timeline, epoch, error: Arc::default() })
+        Self(Source::Simulated { timeline, epoch, skew: Arc::default() })
     }
 
     /// Has a scenario's wall time be wrong by so many microseconds from now on; ahead, if positive. The time
     /// that passes stays what it is.
-    pub fn set_wall_error(&self, microseconds: i64) {
-        if let Source::Scenario { error, .. } = &self.0 {
-            error.store(microseconds, Ordering::Relaxed);
+    pub fn set_skew(&self, microseconds: i64) {
+        if let Source::Simulated { skew, .. } = &self.0 {
+            skew.store(microseconds, Ordering::Relaxed);
         }
     }
 
     /// By how much its wall time is wrong, in microseconds, in a scenario.
-    pub fn wall_error(&self) -> i64 {
+    pub fn skew(&self) -> i64 {
         match &self.0 {
             Source::System { .. } => 0,
-            Source::Scenario { error, .. } => error.load(Ordering::Relaxed),
+            Source::Simulated { skew, .. } => skew.load(Ordering::Relaxed),
         }
     }
 
     pub fn now(&self) -> Moment {
         match &self.0 {
             Source::System { origin } => Moment::default().after(origin.elapsed()),
-            Source::Scenario { timeline, .. } => timeline.now(),
+            Source::Simulated { timeline, .. } => timeline.now(),
         }
     }
 
@@ -73,19 +73,20 @@ impl Clock {
             Source::System { .. } => std::time::SystemTime::now()
                 .duration_since(std::time::UNIX_EPOCH)
                 .map_or(0, |since| i64::try_from(since.as_micros()).unwrap_or(i64::MAX)),
-            Source::Scenario { timeline, epoch, error } => {
+            Source::Simulated { timeline, epoch, skew } => {
                 let elapsed = timeline.now().nanoseconds() / 1_000;
-                let right = epoch.unix_microseconds + i64::try_from(elapsed).unwrap_or(i64::MAX);
-                right + error.load(Ordering::Relaxed)
+                let true_time =
+                    epoch.unix_microseconds + i64::try_from(elapsed).unwrap_or(i64::MAX);
+                true_time + skew.load(Ordering::Relaxed)
             }
         };
         Timestamp { unix_microseconds }
     }
 
     /// What `work` gives, unless `limit` passes before. It is dropped then.
-    pub async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-        match select(pin!(work), pin!(self.sleep(limit))).await {
-            Either::Left((done, _)) => Some(done),
+    pub async fn timeout<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(future), pin!(self.sleep(limit))).await {
+            Either::Left((output, _)) => Some(output),
             Either::Right(_) => None,
         }
     }
@@ -95,7 +96,7 @@ impl Clock {
     pub fn sleep(&self, delay: Duration) -> Sleep {
         match &self.0 {
             Source::System { .. } => Either::Left(tokio::time::sleep(delay)),
-            Source::Scenario { timeline, .. } => Either::Right(timeline.sleep(delay)),
+            Source::Simulated { timeline, .. } => Either::Right(timeline.sleep(delay)),
         }
     }
 }

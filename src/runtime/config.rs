@@ -20,28 +20,28 @@ pub struct NodeConfig {
     /// Sessions at work at the same time (plan 1.4).
     pub max_running_sessions: usize,
     /// Streams that are followed at the same time (plan 1.4), over whatever connection.
-    pub streams_max: usize,
+    pub max_streams: usize,
     /// Ended sessions whose solution can still be read.
-    pub ended_sessions_max: usize,
+    pub max_ended_sessions: usize,
     /// Bytes that all sessions together may hold.
     pub max_memory_bytes: u64,
     /// Bytes that a validator may hold beside that, in copies of systems.
-    pub copies_bytes_max: u64,
+    pub max_replica_bytes: u64,
     /// Work between two looks at the mailbox: this long or one iteration, whichever is more.
     pub quantum: Duration,
     /// Silence after which a stream gets a heartbeat (plan 1.4).
     pub heartbeat_interval: Duration,
     /// Of the latest frames of a session, kept for listeners that come again.
-    pub history_bytes_max: usize,
+    pub max_history_bytes: usize,
     /// A listener that takes nothing for this long is ended.
     pub stall_timeout: Duration,
     /// A session ends after this long (plan 1.4).
-    pub session_duration_max: Duration,
+    pub max_session_duration: Duration,
     /// A live session of which nobody has wanted anything for this long ends (plan 7.4).
-    pub session_idle_max: Duration,
+    pub session_idle_timeout: Duration,
     /// A live session that is kept, and of which nobody has wanted anything for this long, may be moved to
     /// the store when room is needed; it comes back when it is wanted.
-    pub parkable_after: Duration,
+    pub evictable_after: Duration,
     /// An ended session's solution stays readable for this long.
     pub ended_session_retention: Duration,
     /// A session that was opened for its listener and restored waits this long for it to come back.
@@ -63,17 +63,17 @@ impl NodeConfig {
             heavy_workers: cores,
             session_threads: (cores / 4).max(2).min(cores),
             max_running_sessions: 1_000,
-            streams_max: 1_000,
-            ended_sessions_max: 1_000,
+            max_streams: 1_000,
+            max_ended_sessions: 1_000,
             max_memory_bytes: 8 << 30,
-            copies_bytes_max: 2 << 30,
+            max_replica_bytes: 2 << 30,
             quantum: Duration::from_micros(500),
             heartbeat_interval: Duration::from_secs(15),
-            history_bytes_max: 128 << 10,
+            max_history_bytes: 128 << 10,
             stall_timeout: Duration::from_secs(30),
-            session_duration_max: Duration::from_secs(3_600),
-            session_idle_max: Duration::from_secs(3_600),
-            parkable_after: Duration::from_secs(10),
+            max_session_duration: Duration::from_secs(3_600),
+            session_idle_timeout: Duration::from_secs(3_600),
+            evictable_after: Duration::from_secs(10),
             ended_session_retention: Duration::from_secs(600),
             linger: Duration::from_secs(60),
             agents: None,

@@ -26,11 +26,11 @@ impl Entropy {
     }
 
     /// The root of a node that was started so many times before: it draws other numbers than it did then.
-    pub fn of_life(self, life: u64) -> Self {
-        match life {
+    pub fn for_restart(self, restarts: u64) -> Self {
+        match restarts {
             0 => self,
             _ => Self {
-                root: *blake3::keyed_hash(&self.root, &life.to_le_bytes()).as_bytes(),
+                root: *blake3::keyed_hash(&self.root, &restarts.to_le_bytes()).as_bytes(),
                 ..self
             },
         }
@@ -52,13 +52,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_differ_by_purpose_and_node_and_repeat_by_seed() {
-        let draw = |seed, node, purpose: &str| -> u64 {
+    fn streams_are_determined_by_seed_node_and_purpose() {
+        let sample = |seed, node, purpose: &str| -> u64 {
             Entropy::seeded(seed, NodeId(node)).stream(purpose).random()
         };
-        assert_eq!(draw(7, 0, "session_id"), draw(7, 0, "session_id"));
-        assert_ne!(draw(7, 0, "session_id"), draw(8, 0, "session_id"));
-        assert_ne!(draw(7, 0, "session_id"), draw(7, 1, "session_id"));
-        assert_ne!(draw(7, 0, "session_id"), draw(7, 0, "probe"));
+        assert_eq!(sample(7, 0, "session_id"), sample(7, 0, "session_id"));
+        assert_ne!(sample(7, 0, "session_id"), sample(8, 0, "session_id"));
+        assert_ne!(sample(7, 0, "session_id"), sample(7, 1, "session_id"));
+        assert_ne!(sample(7, 0, "session_id"), sample(7, 0, "probe"));
     }
 }

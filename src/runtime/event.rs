@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::MethodName;
-use weir_solver::advanced::{Correction, EngineName};
+use weir_solver::advanced::{Correction, Strategy};
 
 use crate::ids::{SessionId, SubscriptionId, SystemVersion, WorkerId};
-use crate::policy::correcting::DriftKind;
+use crate::policy::correction::DriftKind;
 use crate::protocol::frame::EndReason;
 
 /// Something that an actor did or saw.
@@ -32,7 +32,7 @@ pub enum Event {
     SubscriberLeft {
         session: SessionId,
         subscription: SubscriptionId,
-        cause: SubscriberLeft,
+        cause: LeaveReason,
     },
     QuantumStarted {
         session: SessionId,
@@ -44,9 +44,9 @@ pub enum Event {
         worker: WorkerId,
         iteration: u64,
         updates: u64,
-        took: Duration,
+        elapsed: Duration,
         /// The last of the states that it announced.
-        state: Option<StateReached>,
+        state: Option<PublishedState>,
     },
     QuantumFailed {
         session: SessionId,
@@ -57,27 +57,27 @@ pub enum Event {
     SetupStarted {
         session: SessionId,
         worker: WorkerId,
-        engine: EngineName,
+        strategy: Strategy,
         waited: Duration,
     },
     /// It is on its way home.
     SetupDone {
         session: SessionId,
         worker: WorkerId,
-        engine: EngineName,
-        took: Duration,
+        strategy: Strategy,
+        elapsed: Duration,
     },
     /// It was lost with the worker that made it.
     SetupFailed {
         session: SessionId,
         worker: WorkerId,
-        engine: EngineName,
+        strategy: Strategy,
         message: String,
     },
     Prepared {
         session: SessionId,
         description: String,
-        took: Duration,
+        elapsed: Duration,
     },
     MethodSwitched {
         session: SessionId,
@@ -115,17 +115,17 @@ pub enum Event {
     SessionRestored {
         session: SessionId,
         durable_version: SystemVersion,
-        life: u64,
+        epoch: u64,
     },
     /// A record of a session that cannot be gone on with.
     RestoreFailed {
         session: SessionId,
-        fault: String,
+        error: String,
     },
     /// The store has failed a session.
     DurabilityLost {
         session: SessionId,
-        fault: String,
+        error: String,
     },
     SessionEnded {
         session: SessionId,
@@ -140,7 +140,7 @@ pub enum Event {
     },
     SessionRemoved {
         session: SessionId,
-        cause: SessionRemoved,
+        cause: RemovalReason,
     },
     DrainStarted {
         sessions: usize,
@@ -161,7 +161,7 @@ pub enum Event {
     /// A connection with another node, or with a stranger, was ended because of what it has shown or sent.
     LinkRejected {
         peer: Option<SocketAddr>,
-        fault: String,
+        error: String,
     },
     /// This validator was sent a whole system.
     ReplicaFetched {
@@ -174,7 +174,7 @@ pub enum Event {
         version: SystemVersion,
     },
     /// A validator has signed what contradicts another vote of its own, or what others have found.
-    Contradicted {
+    ValidatorContradicted {
         session: SessionId,
         validator: String,
     },
@@ -190,7 +190,7 @@ pub enum Event {
     },
     /// This validator cannot write down what it would sign.
     LedgerFailed {
-        fault: String,
+        error: String,
     },
     /// A session is to be certified, and this node has no list of validators.
     ValidatorsMissing {
@@ -209,7 +209,7 @@ impl Event {
             | Self::ReplicaMismatch { session, .. }
             | Self::QuorumMissed { session, .. }
             | Self::ValidatorsMissing { session }
-            | Self::Contradicted { session, .. }
+            | Self::ValidatorContradicted { session, .. }
             | Self::SubscriberLeft { session, .. }
             | Self::QuantumStarted { session, .. }
             | Self::QuantumDone { session, .. }
@@ -243,7 +243,7 @@ impl Event {
 
 /// A state that was announced.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct StateReached {
+pub struct PublishedState {
     pub version: SystemVersion,
     /// `‖b − A x‖₂`, true.
     pub residual_norm: f64,
@@ -253,7 +253,7 @@ pub struct StateReached {
 
 /// Why a listener is no longer served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SubscriberLeft {
+pub enum LeaveReason {
     /// It got its end frame.
     Completed,
     /// It closed the connection before the end.
@@ -266,7 +266,7 @@ pub enum SubscriberLeft {
 
 /// Why a session is no longer in the directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SessionRemoved {
+pub enum RemovalReason {
     Deleted,
     /// Ended long enough ago.
     Expired,
@@ -290,24 +290,24 @@ impl fmt::Display for Event {
             Self::QuantumStarted { session, worker, waited } => {
                 write!(f, "quantum_started {session} {worker} waited {waited:?}")
             }
-            Self::QuantumDone { session, worker, iteration, updates, took, .. } => write!(
+            Self::QuantumDone { session, worker, iteration, updates, elapsed, .. } => write!(
                 f,
-                "quantum_done {session} {worker} iteration {iteration} updates {updates} took {took:?}"
+                "quantum_done {session} {worker} iteration {iteration} updates {updates} took {elapsed:?}"
             ),
             Self::QuantumFailed { session, worker, message } => {
                 write!(f, "quantum_failed {session} {worker} {message}")
             }
-            Self::SetupStarted { session, worker, engine, waited } => {
-                write!(f, "setup_started {session} {worker} {engine} waited {waited:?}")
+            Self::SetupStarted { session, worker, strategy, waited } => {
+                write!(f, "setup_started {session} {worker} {strategy} waited {waited:?}")
             }
-            Self::SetupDone { session, worker, engine, took } => {
-                write!(f, "setup_done {session} {worker} {engine} took {took:?}")
+            Self::SetupDone { session, worker, strategy, elapsed } => {
+                write!(f, "setup_done {session} {worker} {strategy} took {elapsed:?}")
             }
-            Self::SetupFailed { session, worker, engine, message } => {
-                write!(f, "setup_failed {session} {worker} {engine} {message}")
+            Self::SetupFailed { session, worker, strategy, message } => {
+                write!(f, "setup_failed {session} {worker} {strategy} {message}")
             }
-            Self::Prepared { session, description, took } => {
-                write!(f, "prepared {session} {description} took {took:?}")
+            Self::Prepared { session, description, elapsed } => {
+                write!(f, "prepared {session} {description} took {elapsed:?}")
             }
             Self::MethodSwitched { session, from, to } => {
                 write!(f, "method_switched {session} {from} to {to}")
@@ -324,18 +324,18 @@ impl fmt::Display for Event {
             Self::FramesConflated { session, subscription, count } => {
                 write!(f, "frames_conflated {session} #{} {count}", subscription.0)
             }
-            Self::SessionRestored { session, durable_version, life } => {
+            Self::SessionRestored { session, durable_version, epoch } => {
                 write!(
                     f,
-                    "session_restored {session} at version {} for the {life}. time",
+                    "session_restored {session} at version {} for the {epoch}. time",
                     durable_version.0
                 )
             }
-            Self::RestoreFailed { session, fault } => {
-                write!(f, "restore_failed {session} {fault}")
+            Self::RestoreFailed { session, error } => {
+                write!(f, "restore_failed {session} {error}")
             }
-            Self::DurabilityLost { session, fault } => {
-                write!(f, "durability_lost {session} {fault}")
+            Self::DurabilityLost { session, error } => {
+                write!(f, "durability_lost {session} {error}")
             }
             Self::HeartbeatSent { session } => write!(f, "heartbeat_sent {session}"),
             Self::SessionEnded { session, reason, iteration, residual_norm } => {
@@ -352,11 +352,11 @@ impl fmt::Display for Event {
                 write!(f, "session_removed {session} {cause:?}")
             }
             Self::Relayed { hops, .. } => write!(f, "relayed hops {hops}"),
-            Self::LinkRejected { peer: Some(peer), fault } => {
-                write!(f, "link_rejected {peer}: {fault}")
+            Self::LinkRejected { peer: Some(peer), error } => {
+                write!(f, "link_rejected {peer}: {error}")
             }
-            Self::LinkRejected { peer: None, fault } => {
-                write!(f, "link_rejected a stranger: {fault}")
+            Self::LinkRejected { peer: None, error } => {
+                write!(f, "link_rejected a stranger: {error}")
             }
             Self::ReplicaFetched { session, version } => {
                 write!(f, "replica_fetched {session} at version {}", version.0)
@@ -364,7 +364,7 @@ impl fmt::Display for Event {
             Self::ReplicaMismatch { session, version } => {
                 write!(f, "replica_mismatch {session} at version {}", version.0)
             }
-            Self::Contradicted { session, validator } => {
+            Self::ValidatorContradicted { session, validator } => {
                 write!(f, "contradicted {session} {validator}")
             }
             Self::QuorumMissed { session, signed, quorum } => {
@@ -376,7 +376,7 @@ impl fmt::Display for Event {
             Self::ValidatorsMissing { session } => {
                 write!(f, "validators_missing {session}: nothing is certified without --validators")
             }
-            Self::LedgerFailed { fault } => write!(f, "ledger_failed {fault}"),
+            Self::LedgerFailed { error } => write!(f, "ledger_failed {error}"),
             Self::PeerFound { peer } => write!(f, "peer_found {peer}"),
             Self::PeerLost { peer } => write!(f, "peer_lost {peer}"),
             Self::DrainStarted { sessions } => write!(f, "drain_started {sessions} sessions"),

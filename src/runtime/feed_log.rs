@@ -9,11 +9,11 @@ use crate::ids::{FeedName, FeedPosition};
 use crate::policy::access::Tenant;
 
 /// Feeds of one tenant. A feed is forgotten when nobody has appended to it for longer than a session lasts.
-pub const FEEDS_MAX: usize = 32;
+pub const MAX_FEEDS: usize = 32;
 /// A feed holds its newest entries, up to this size.
-pub const FEED_BYTES_MAX: usize = 16 << 20;
+pub const MAX_FEED_BYTES: usize = 16 << 20;
 /// What an entry counts for beside its record.
-pub const ENTRY_BYTES: usize = 192;
+pub const ENTRY_OVERHEAD_BYTES: usize = 192;
 /// A page ends when it has this size.
 pub const PAGE_BYTES: usize = 256 << 10;
 
@@ -22,15 +22,15 @@ pub trait FeedLog: Send {
     /// Appends these in order, but none whose name the feed still holds. Makes the feed if there is none.
     ///
     /// # Errors
-    /// See [`FeedFault`].
-    fn append(&mut self, feed: &FeedId, entries: Vec<NewEntry>) -> Result<Appended, FeedFault>;
+    /// See [`FeedError`].
+    fn append(&mut self, feed: &FeedId, entries: Vec<NewEntry>) -> Result<AppendResult, FeedError>;
 
     /// The first entries after a position. A feed that is missing, or ends before that position, has lost entries.
     /// Its head is then moved beyond the position, so that all its readers find a gap.
     ///
     /// # Errors
-    /// [`FeedFault::Store`].
-    fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Page, FeedFault>;
+    /// [`FeedError::Store`].
+    fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Page, FeedError>;
 }
 
 /// Names a feed among those of all tenants.
@@ -43,30 +43,30 @@ pub struct FeedId {
 /// What is to be appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewEntry {
-    pub name: u128,
+    pub key: u128,
     /// Tells it from another entry of the same name.
-    pub content: u64,
+    pub content_digest: u64,
     #[serde(with = "serde_bytes")]
     pub record: Vec<u8>,
 }
 
 /// What came of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Appended {
+pub struct AppendResult {
     /// The position that the next entry will follow.
     pub head: FeedPosition,
     /// One for each entry.
-    pub verdicts: Vec<FeedVerdict>,
+    pub outcomes: Vec<AppendOutcome>,
 }
 
 /// What became of one entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FeedVerdict {
+pub enum AppendOutcome {
     Accepted(FeedPosition),
     /// It was appended before.
     Duplicate(FeedPosition),
     /// The entry at this position has its name, and another content.
-    NameTaken(FeedPosition),
+    Conflict(FeedPosition),
 }
 
 /// Entries of a feed, in order.
@@ -87,9 +87,9 @@ pub struct Entry {
 
 /// Why a feed was not written or read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum FeedFault {
+pub enum FeedError {
     /// Nothing was appended.
-    #[error("a tenant may have {FEEDS_MAX} feeds, and `{0}` would be one more")]
+    #[error("a tenant may have {MAX_FEEDS} feeds, and `{0}` would be one more")]
     TooMany(FeedName),
     /// All entries were appended, or none.
     #[error("the store of the feed has failed: {0}")]

@@ -11,7 +11,7 @@ use crate::runtime::clock::Clock;
 
 /// A file that was changed so recently may change again and look the same: some file systems count time in steps of
 /// two seconds.
-const GRAIN: Duration = Duration::from_secs(2);
+const TIMESTAMP_GRANULARITY: Duration = Duration::from_secs(2);
 
 /// A content of a file: its device, its inode, and when it was changed last. That time cannot be set, unlike the one
 /// that `ls` shows.
@@ -21,11 +21,11 @@ pub struct FileVersion(u64, u64, Timestamp);
 impl FileVersion {
     /// To be asked before the file is read. None where it has to be read again each time: it is not there, or may change
     /// and look the same.
-    pub fn of(file: &Path, clock: &Clock) -> Option<Self> {
-        let found = fs::metadata(file).ok()?;
-        let unix_microseconds = found.ctime() * 1_000_000 + found.ctime_nsec() / 1_000;
+    pub fn read(path: &Path, clock: &Clock) -> Option<Self> {
+        let metadata = fs::metadata(path).ok()?;
+        let unix_microseconds = metadata.ctime() * 1_000_000 + metadata.ctime_nsec() / 1_000;
         let changed = Timestamp { unix_microseconds };
-        let is_settled = clock.wall().since(changed) > GRAIN;
-        is_settled.then_some(Self(found.dev(), found.ino(), changed))
+        let is_stable = clock.wall().duration_since(changed) > TIMESTAMP_GRANULARITY;
+        is_stable.then_some(Self(metadata.dev(), metadata.ino(), changed))
     }
 }

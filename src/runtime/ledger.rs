@@ -19,7 +19,7 @@ use crate::protocol::timestamp::Timestamp;
 
 const SLOT_BYTES: usize = 128;
 /// The file has 32 MiB at most.
-const SLOTS_MAX: usize = 1 << 18;
+const MAX_SLOTS: usize = 1 << 18;
 
 /// Where a ledger is written: a file, or its like in a simulated world.
 pub trait Disk: fmt::Debug + Send {
@@ -41,9 +41,9 @@ pub struct Ledger {
     entries: BTreeMap<SessionId, (usize, Entry)>,
     by_age: BTreeSet<(i64, SessionId)>,
     slots: usize,
-    slots_max: usize,
+    max_slots: usize,
     /// Sessions whose entries the disk may not have yet.
-    unwritten: BTreeSet<SessionId>,
+    dirty: BTreeSet<SessionId>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -82,26 +82,26 @@ impl Ledger {
         // The process before may have died between its last write and the sync.
         file.sync_all()?;
         File::open(std::path::absolute(path)?.with_file_name("."))?.sync_all()?;
-        let mut written = vec![];
-        (&file).take((SLOTS_MAX * SLOT_BYTES) as u64).read_to_end(&mut written)?;
-        Self::of(Box::new(file), &written)
+        let mut contents = vec![];
+        (&file).take((MAX_SLOTS * SLOT_BYTES) as u64).read_to_end(&mut contents)?;
+        Self::from_bytes(Box::new(file), &contents)
     }
 
     /// The ledger on a disk that holds these bytes.
     ///
     /// # Errors
     /// A slot is not as it was written.
-    pub fn of(disk: Box<dyn Disk>, written: &[u8]) -> io::Result<Self> {
-        let (entries, by_age, unwritten) = Default::default();
-        let slots = written.len().div_ceil(SLOT_BYTES);
-        let mut ledger = Self { disk, entries, by_age, slots, slots_max: SLOTS_MAX, unwritten };
+    pub fn from_bytes(disk: Box<dyn Disk>, contents: &[u8]) -> io::Result<Self> {
+        let (entries, by_age, dirty) = Default::default();
+        let slots = contents.len().div_ceil(SLOT_BYTES);
+        let mut ledger = Self { disk, entries, by_age, slots, max_slots: MAX_SLOTS, dirty };
         // A crash may leave a file longer, and its new slots empty. Nothing was signed for those.
         for (slot, bytes) in
-            written.chunks(SLOT_BYTES).enumerate().filter(|it| it.1 != [0; SLOT_BYTES])
+            contents.chunks(SLOT_BYTES).enumerate().filter(|it| it.1 != [0; SLOT_BYTES])
         {
-            let damaged =
+            let corrupt =
                 || io::Error::other(format!("it is damaged from byte {} on", slot * SLOT_BYTES));
-            ledger.insert(slot, Entry::from_bytes(bytes).ok_or_else(damaged)?);
+            ledger.insert(slot, Entry::from_bytes(bytes).ok_or_else(corrupt)?);
         }
         Ok(ledger)
     }
@@ -109,7 +109,7 @@ impl Ledger {
     /// Whether the statement contradicts nothing that was signed, and is of no earlier version.
     pub fn allows(&self, statement: &Statement) -> bool {
         self.entries.get(&statement.session_id).is_none_or(|(_, entry)| {
-            entry.version < statement.system_version || entry.is_of(statement)
+            entry.version < statement.system_version || entry.matches(statement)
         })
     }
 
@@ -118,7 +118,7 @@ impl Ledger {
     ///
     /// # Errors
     /// [`LedgerFull`].
-    pub fn note(
+    pub fn record(
         &mut self,
         statement: &Statement,
         now: Timestamp,
@@ -126,13 +126,13 @@ impl Ledger {
     ) -> Result<(), LedgerFull> {
         let session = statement.session_id;
         let slot = match self.entries.get(&session) {
-            Some((_, entry)) if entry.is_of(statement) => return Ok(()),
+            Some((_, entry)) if entry.matches(statement) => return Ok(()),
             Some((slot, _)) => *slot,
-            None => self.free_slot(now, retention)?,
+            None => self.allocate_slot(now, retention)?,
         };
-        let (version, system) = (statement.system_version, statement.system());
+        let (version, system) = (statement.system_version, statement.system_digests());
         self.insert(slot, Entry { session, version, system, signed_at: now });
-        self.unwritten.insert(session);
+        self.dirty.insert(session);
         Ok(())
     }
 
@@ -141,14 +141,14 @@ impl Ledger {
     /// # Errors
     /// The disk has failed. The next commit writes all of it again.
     pub fn commit(&mut self) -> io::Result<()> {
-        if self.unwritten.is_empty() {
+        if self.dirty.is_empty() {
             return Ok(());
         }
-        for (slot, entry) in self.unwritten.iter().map(|session| &self.entries[session]) {
+        for (slot, entry) in self.dirty.iter().map(|session| &self.entries[session]) {
             self.disk.write(slot * SLOT_BYTES, &entry.to_bytes())?;
         }
         self.disk.sync()?;
-        self.unwritten.clear();
+        self.dirty.clear();
         Ok(())
     }
 
@@ -161,17 +161,17 @@ impl Ledger {
     fn remove(&mut self, session: SessionId) {
         if let Some((_, entry)) = self.entries.remove(&session) {
             self.by_age.remove(&(entry.signed_at.unix_microseconds, session));
-            self.unwritten.remove(&session);
+            self.dirty.remove(&session);
         }
     }
 
-    fn free_slot(&mut self, now: Timestamp, retention: Duration) -> Result<usize, LedgerFull> {
-        if self.slots < self.slots_max {
+    fn allocate_slot(&mut self, now: Timestamp, retention: Duration) -> Result<usize, LedgerFull> {
+        if self.slots < self.max_slots {
             self.slots += 1;
             return Ok(self.slots - 1);
         }
         let (slot, oldest) = self.entries[&self.by_age.first().ok_or(LedgerFull)?.1];
-        if now.since(oldest.signed_at) <= retention {
+        if now.duration_since(oldest.signed_at) <= retention {
             return Err(LedgerFull);
         }
         self.remove(oldest.session);
@@ -180,8 +180,8 @@ impl Ledger {
 }
 
 impl Entry {
-    fn is_of(&self, statement: &Statement) -> bool {
-        (self.version, self.system) == (statement.system_version, statement.system())
+    fn matches(&self, statement: &Statement) -> bool {
+        (self.version, self.system) == (statement.system_version, statement.system_digests())
     }
 
     /// The members, then their hash.
@@ -230,21 +230,21 @@ mod tests {
         }
     }
 
-    fn note(
+    fn record(
         ledger: &mut Ledger,
         session: u128,
         version: u64,
         second: i64,
     ) -> Result<(), LedgerFull> {
         let now = Timestamp { unix_microseconds: second * 1_000_000 };
-        ledger.note(&statement(session, version, 1), now, Duration::from_secs(10))
+        ledger.record(&statement(session, version, 1), now, Duration::from_secs(10))
     }
 
     #[test]
-    fn after_a_restart_no_other_system_and_no_earlier_version_is_allowed() {
+    fn conflicting_and_older_statements_are_rejected_after_restart() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut ledger = Ledger::open(file.path()).unwrap();
-        note(&mut ledger, 7, 5, 0).unwrap();
+        record(&mut ledger, 7, 5, 0).unwrap();
         // A disk that takes nothing for a while.
         let disk = std::mem::replace(&mut ledger.disk, Box::new(File::open(file.path()).unwrap()));
         assert!(ledger.commit().is_err());
@@ -255,22 +255,22 @@ mod tests {
         let allowed = [(5, 1), (6, 2), (5, 2), (4, 1)]
             .map(|(version, system)| ledger.allows(&statement(7, version, system)));
         assert_eq!(allowed, [true, true, false, false]);
-        for at in 0..SLOT_BYTES {
-            let mut written = std::fs::read(file.path()).unwrap();
-            written[at] ^= 1;
-            assert!(Ledger::of(Box::new(file.reopen().unwrap()), &written).is_err());
+        for offset in 0..SLOT_BYTES {
+            let mut contents = std::fs::read(file.path()).unwrap();
+            contents[offset] ^= 1;
+            assert!(Ledger::from_bytes(Box::new(file.reopen().unwrap()), &contents).is_err());
         }
     }
 
     #[test]
-    fn a_full_ledger_forgets_only_what_is_over() {
+    fn full_ledger_reuses_only_expired_slots() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mut ledger = Ledger { slots_max: 2, ..Ledger::open(file.path()).unwrap() };
+        let mut ledger = Ledger { max_slots: 2, ..Ledger::open(file.path()).unwrap() };
         for (session, version, second) in [(1, 1, 0), (2, 1, 1), (1, 2, 5)] {
-            note(&mut ledger, session, version, second).unwrap();
+            record(&mut ledger, session, version, second).unwrap();
         }
-        assert_eq!(note(&mut ledger, 3, 1, 11), Err(LedgerFull));
-        note(&mut ledger, 3, 1, 12).unwrap();
+        assert_eq!(record(&mut ledger, 3, 1, 11), Err(LedgerFull));
+        record(&mut ledger, 3, 1, 12).unwrap();
         ledger.commit().unwrap();
         drop(ledger);
         let ledger = Ledger::open(file.path()).unwrap();

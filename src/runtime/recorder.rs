@@ -21,7 +21,7 @@ pub trait EventSink: Send + Sync {
     fn accept(&self, record: Record);
 
     /// Whether nothing is left that was accepted and not read.
-    fn is_read(&self) -> bool {
+    fn is_drained(&self) -> bool {
         true
     }
 }
@@ -40,8 +40,8 @@ impl Recorder {
     }
 
     /// Whether all that was recorded has been read.
-    pub fn is_read(&self) -> bool {
-        self.sink.is_read()
+    pub fn is_drained(&self) -> bool {
+        self.sink.is_drained()
     }
 
     pub fn record(&self, event: Event) {

@@ -10,25 +10,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::timestamp::Timestamp;
-use crate::runtime::event::{Event, StateReached};
+use crate::runtime::event::{Event, PublishedState};
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::Record;
 
 /// A recording is at most as long; some hours of ordinary work, half an hour of a storm.
-const BYTES_MAX: u64 = 1 << 30;
+const MAX_BYTES: u64 = 1 << 30;
 
 /// Something that happened, and when: in nanoseconds since the server's clock began.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RecordedLine {
     pub at_ns: u64,
     #[serde(flatten)]
-    pub note: Note,
+    pub event: RecordedEvent,
 }
 
 /// What a report tells of.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-pub enum Note {
+pub enum RecordedEvent {
     /// The first line.
     RecordingStarted {
         weir: String,
@@ -49,7 +49,7 @@ pub enum Note {
         worker: String,
         iteration: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        state: Option<StateReached>,
+        state: Option<PublishedState>,
     },
     QuantumFailed {
         session: SessionId,
@@ -75,9 +75,9 @@ pub enum Note {
     RecordingFull,
 }
 
-impl Note {
+impl RecordedEvent {
     /// What a report tells of an event, if anything.
-    pub fn of(event: &Event) -> Option<Self> {
+    pub fn from_event(event: &Event) -> Option<Self> {
         Some(match event {
             Event::SessionOpened { session, unknowns, nonzeros, method } => Self::SessionOpened {
                 session: *session,
@@ -137,17 +137,18 @@ impl Recording {
     /// The file cannot be written.
     pub fn create(path: &Path, wall: Timestamp) -> io::Result<Self> {
         if path.is_file() {
-            let mut kept = path.as_os_str().to_owned();
-            kept.push(".old");
-            fs::rename(path, kept)?;
+            let mut backup = path.as_os_str().to_owned();
+            backup.push(".old");
+            fs::rename(path, backup)?;
         }
-        let mut new = Self { file: BufWriter::new(File::create(path)?), bytes_left: BYTES_MAX };
+        let mut recording =
+            Self { file: BufWriter::new(File::create(path)?), bytes_left: MAX_BYTES };
         let weir = env!("CARGO_PKG_VERSION").to_owned();
         let wall = serde_json::to_value(wall)?.as_str().unwrap_or_default().to_owned();
-        let note = Note::RecordingStarted { weir, wall };
-        new.write_line(&RecordedLine { at_ns: 0, note })?;
-        new.flush()?;
-        Ok(new)
+        let event = RecordedEvent::RecordingStarted { weir, wall };
+        recording.write_line(&RecordedLine { at_ns: 0, event })?;
+        recording.flush()?;
+        Ok(recording)
     }
 
     /// Writes what a report tells of an event; whether there is room for more.
@@ -155,11 +156,11 @@ impl Recording {
     /// # Errors
     /// The file can no longer be written.
     pub fn write(&mut self, record: &Record) -> io::Result<bool> {
-        let Some(note) = Note::of(&record.event) else { return Ok(true) };
-        self.write_line(&RecordedLine { at_ns: record.at.nanoseconds(), note })?;
+        let Some(event) = RecordedEvent::from_event(&record.event) else { return Ok(true) };
+        self.write_line(&RecordedLine { at_ns: record.at.nanoseconds(), event })?;
         if self.bytes_left == 0 {
             let at_ns = record.at.nanoseconds();
-            self.write_line(&RecordedLine { at_ns, note: Note::RecordingFull })?;
+            self.write_line(&RecordedLine { at_ns, event: RecordedEvent::RecordingFull })?;
             return Ok(false);
         }
         Ok(true)
@@ -187,7 +188,7 @@ mod tests {
     use crate::ids::{NodeId, WorkerId};
 
     #[test]
-    fn what_an_earlier_server_wrote_is_kept() {
+    fn existing_recording_is_backed_up() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.ndjson");
         std::fs::write(&path, "earlier").unwrap();
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_ends_at_its_limit_and_says_so() {
+    fn recording_stops_at_its_size_limit_with_a_marker() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.ndjson");
         let mut recording = Recording::create(&path, Timestamp::default()).unwrap();
@@ -215,8 +216,8 @@ mod tests {
         let text = std::fs::read_to_string(path).unwrap();
         let lines: Vec<RecordedLine> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-        assert!(matches!(lines[0].note, Note::RecordingStarted { .. }));
-        assert!(matches!(lines[1].note, Note::QuantumStarted { .. }));
-        assert_eq!((lines.len(), &lines[3].note), (4, &Note::RecordingFull));
+        assert!(matches!(lines[0].event, RecordedEvent::RecordingStarted { .. }));
+        assert!(matches!(lines[1].event, RecordedEvent::QuantumStarted { .. }));
+        assert_eq!((lines.len(), &lines[3].event), (4, &RecordedEvent::RecordingFull));
     }
 }

@@ -18,11 +18,11 @@ pub enum WorkCost {
 impl WorkCost {
     /// What it costs where everything takes so many times as long. What is measured shows by itself.
     #[must_use]
-    pub fn times(self, times: u32) -> Self {
+    pub fn scaled(self, scaled: u32) -> Self {
         match self {
             Self::Measured => Self::Measured,
-            Self::Charged { picoseconds_per_nonzero: usual } => {
-                Self::Charged { picoseconds_per_nonzero: usual.saturating_mul(u64::from(times)) }
+            Self::Charged { picoseconds_per_nonzero: base } => {
+                Self::Charged { picoseconds_per_nonzero: base.saturating_mul(u64::from(scaled)) }
             }
         }
     }
@@ -70,12 +70,12 @@ impl Stopwatch {
     }
 
     /// Time since the start, the lap under way included; in a simulated world it stands still meanwhile.
-    pub fn running(&self) -> Duration {
+    pub fn elapsed_now(&self) -> Duration {
         self.clock.now().since(self.started) + self.charged
     }
 
     /// Time that was charged but has not passed: the caller must let it pass before it answers.
-    pub fn unpaid(&self) -> Duration {
+    pub fn charged_time(&self) -> Duration {
         self.charged
     }
 }

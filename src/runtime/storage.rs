@@ -16,61 +16,61 @@ use crate::ids::{PublicKey, SessionId};
 use crate::policy::access::Tenant;
 use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
-use crate::runtime::feed_log::{FeedFault, FeedLog};
+use crate::runtime::feed_log::{FeedError, FeedLog};
 
 /// A change of what is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StorageWrite {
     /// This record takes the place of all that is kept of the session, which was taken up `life` times.
-    Session { session: SessionId, life: u64, record: Vec<u8> },
+    Checkpoint { session: SessionId, epoch: u64, record: Vec<u8> },
     /// One more record of updates; numbers ascend.
     Updates { session: SessionId, number: u64, record: Vec<u8> },
     /// Nothing is kept of the session any more.
-    Forget(SessionId),
+    Delete(SessionId),
 }
 
 impl StorageWrite {
     pub fn session(&self) -> SessionId {
         match self {
-            Self::Session { session, .. }
+            Self::Checkpoint { session, .. }
             | Self::Updates { session, .. }
-            | Self::Forget(session) => *session,
+            | Self::Delete(session) => *session,
         }
     }
 }
 
 /// All that is kept of one session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeptSession {
+pub struct StoredSession {
     /// How often it was taken up, this time included.
-    pub life: u64,
-    pub session: Vec<u8>,
+    pub epoch: u64,
+    pub checkpoint: Vec<u8>,
     /// In the order of their numbers.
     pub updates: Vec<Vec<u8>>,
     /// Whether the last of it was not written to its end. Where the process had ended while it wrote, that was never
     /// promised.
-    pub is_cut_short: bool,
+    pub is_truncated: bool,
 }
 
 /// What comes of taking a session up.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TakenUp {
+pub enum AcquireOutcome {
     /// This node owns it from now on, and goes on with what is kept of it.
-    Kept(KeptSession),
+    Acquired(StoredSession),
     /// Nothing is kept of it.
     Missing,
     /// The node of this address owns it, and holds its lease.
-    Elsewhere(NodeAddress),
+    OwnedBy(NodeAddress),
     /// Its owner no longer answers, but may still hold its lease, or have lost it with the storage: ask again soon.
-    NotYet,
+    RetryLater,
 }
 
-impl TakenUp {
+impl AcquireOutcome {
     /// What is kept of it, where this node goes on with it.
-    pub fn kept(self) -> Option<KeptSession> {
+    pub fn acquired(self) -> Option<StoredSession> {
         match self {
-            Self::Kept(kept) => Some(kept),
-            Self::Missing | Self::Elsewhere(_) | Self::NotYet => None,
+            Self::Acquired(acquired) => Some(acquired),
+            Self::Missing | Self::OwnedBy(_) | Self::RetryLater => None,
         }
     }
 }
@@ -98,7 +98,7 @@ pub struct Peer {
     pub host: String,
     pub sessions: usize,
     /// How long its lease lasts if it is not renewed.
-    pub lease_left: Duration,
+    pub lease_remaining: Duration,
     /// None for a node of the version before links.
     pub key: Option<PublicKey>,
 }
@@ -118,20 +118,20 @@ pub struct Contact {
 
 /// What a node learns when it renews its lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Renewal {
+pub struct LeaseRenewal {
     /// As the others see it.
-    pub own: Peer,
-    pub others: Vec<Peer>,
+    pub local: Peer,
+    pub peers: Vec<Peer>,
     /// The storage did not know the lease any more, or was connected to anew: what it was given may be gone.
-    pub is_anew: bool,
+    pub store_was_reset: bool,
 }
 
 /// Sessions of which something could not be kept, and why.
-pub type Unkept = BTreeMap<SessionId, StorageFault>;
+pub type WriteFailures = BTreeMap<SessionId, StorageError>;
 
 /// Of all sessions that these changes are of.
-pub fn all_unkept(writes: &[StorageWrite], fault: &StorageFault) -> Unkept {
-    writes.iter().map(|write| (write.session(), fault.clone())).collect()
+pub fn fail_all(writes: &[StorageWrite], error: &StorageError) -> WriteFailures {
+    writes.iter().map(|write| (write.session(), error.clone())).collect()
 }
 
 /// Keeps records. Calls block, for a write to a disk or a round trip.
@@ -140,11 +140,11 @@ pub trait Storage: Send {
     ///
     /// # Errors
     /// Sessions of which any change may be missing, and any may have been made.
-    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), Unkept>;
+    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures>;
 
     /// How long the answer to the last commit is still on its way. Nothing where a call blocks until it is
     /// there; a simulated place cannot, since time stands still while code runs.
-    fn answers_after(&self) -> Duration {
+    fn commit_latency(&self) -> Duration {
         Duration::ZERO
     }
 
@@ -152,14 +152,18 @@ pub trait Storage: Send {
     ///
     /// # Errors
     /// It cannot be read.
-    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageFault>;
+    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError>;
 
-    /// What is kept of a session, to go on with; counts that before it returns. `from_others` says whether one may be
+    /// What is kept of a session, to go on with; counts that before it returns. `allow_takeover` says whether one may be
     /// taken whose owner has no lease any more.
     ///
     /// # Errors
     /// It cannot be read, or the counting would not outlast the process.
-    fn take_up(&mut self, session: SessionId, from_others: bool) -> Result<TakenUp, StorageFault>;
+    fn acquire(
+        &mut self,
+        session: SessionId,
+        allow_takeover: bool,
+    ) -> Result<AcquireOutcome, StorageError>;
 
     /// The agents of a tenant, after a change if one is given. Of two nodes that add one name, the first wins. O(agents).
     ///
@@ -169,13 +173,13 @@ pub trait Storage: Send {
         &mut self,
         tenant: &Tenant,
         change: Option<RosterChange>,
-    ) -> Result<Roster, StorageFault>;
+    ) -> Result<Roster, StorageError>;
 
     /// Lets go of a session that was taken up and cannot go on here, so that another node may try.
     ///
     /// # Errors
     /// It cannot be reached.
-    fn release(&mut self, _session: SessionId) -> Result<(), StorageFault> {
+    fn release(&mut self, _session: SessionId) -> Result<(), StorageError> {
         Ok(())
     }
 
@@ -197,32 +201,32 @@ pub trait Storage: Send {
     ///
     /// # Errors
     /// It cannot be reached.
-    fn renew_lease(&mut self) -> Result<Renewal, StorageFault> {
-        Err(StorageFault::new("nobody shares it"))
+    fn renew_lease(&mut self) -> Result<LeaseRenewal, StorageError> {
+        Err(StorageError::new("nobody shares it"))
     }
 
     /// Ends the lease of the node at `address` before its time, if it still shows this key.
     ///
     /// # Errors
     /// It cannot be reached.
-    fn revoke_lease(&mut self, _address: SocketAddr, _key: PublicKey) -> Result<(), StorageFault> {
+    fn revoke_lease(&mut self, _address: SocketAddr, _key: PublicKey) -> Result<(), StorageError> {
         Ok(())
     }
 
-    /// Sessions of this node that the storage no longer has as this node left them: [`StorageFault::Forgotten`] or
-    /// [`StorageFault::Replaced`].
+    /// Sessions of this node that the storage no longer has as this node left them: [`StorageError::DataLost`] or
+    /// [`StorageError::Fenced`].
     ///
     /// # Errors
     /// It cannot be reached.
-    fn review(&mut self) -> Result<Unkept, StorageFault> {
-        Ok(Unkept::new())
+    fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
+        Ok(WriteFailures::new())
     }
 
     /// Some sessions whose owner has no lease any more, at most so many.
     ///
     /// # Errors
     /// It cannot be reached.
-    fn orphans(&mut self, _limit: usize) -> Result<Vec<SessionId>, StorageFault> {
+    fn orphans(&mut self, _limit: usize) -> Result<Vec<SessionId>, StorageError> {
         Ok(vec![])
     }
 
@@ -230,8 +234,8 @@ pub trait Storage: Send {
     ///
     /// # Errors
     /// It cannot be reached.
-    fn share_secret(&mut self, offered: [u8; 32]) -> Result<[u8; 32], StorageFault> {
-        Ok(offered)
+    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<[u8; 32], StorageError> {
+        Ok(candidate)
     }
 
     /// What whoever runs it should know of how it is set up.
@@ -242,33 +246,33 @@ pub trait Storage: Send {
 
 /// Why something is not kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum StorageFault {
+pub enum StorageError {
     /// The storage cannot be read or written.
     #[error("{0}")]
     Failed(String),
     /// The same, and other nodes may go on with the session before that is over.
     #[error("{0}")]
-    CutOff(String),
+    Partitioned(String),
     /// It has nothing of the session, or only what an earlier owner left: the session has to be written as a whole.
     #[error("the store has forgotten the session")]
-    Forgotten,
+    DataLost,
     /// Another node goes on with the session, or has ended it.
     #[error("another node has taken the session up")]
-    Replaced,
+    Fenced,
 }
 
-impl StorageFault {
-    pub fn new(fault: impl fmt::Display) -> Self {
-        Self::Failed(fault.to_string())
+impl StorageError {
+    pub fn new(error: impl fmt::Display) -> Self {
+        Self::Failed(error.to_string())
     }
 
-    pub fn is_cut_off(&self) -> bool {
-        matches!(self, Self::CutOff(_))
+    pub fn is_partitioned(&self) -> bool {
+        matches!(self, Self::Partitioned(_))
     }
 }
 
-impl From<StorageFault> for FeedFault {
-    fn from(fault: StorageFault) -> Self {
-        Self::Store(fault.to_string())
+impl From<StorageError> for FeedError {
+    fn from(error: StorageError) -> Self {
+        Self::Store(error.to_string())
     }
 }

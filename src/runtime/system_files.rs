@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use flate2::bufread::MultiGzDecoder;
 use weir_formats::matrix_file::{MatrixFileError, read_matrix, read_rhs};
-use weir_formats::matrix_market::{MarketMatrix, ReadLimits};
-use weir_solver::advanced::{LinearSystem, SystemFault, assemble};
+use weir_formats::matrix_market::{RawMatrix, ReadLimits};
+use weir_solver::advanced::{LinearSystem, SystemError, assemble};
 
 /// The first bytes of a gzip file.
 pub const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -19,18 +19,18 @@ pub enum FileError {
     Unreadable { path: PathBuf, source: std::io::Error },
     #[error("{}: {source}", path.display())]
     Malformed { path: PathBuf, source: MatrixFileError },
-    #[error("{}: {}", path.display(), listed(faults))]
-    NotASystem { path: PathBuf, faults: Vec<SystemFault> },
+    #[error("{}: {}", path.display(), format_errors(errors))]
+    InvalidSystem { path: PathBuf, errors: Vec<SystemError> },
 }
 
 /// Where `b` came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RhsSource {
-    Given(PathBuf),
+    Explicit(PathBuf),
     /// `NAME_b.mtx` lay beside `NAME.mtx`, or `NAME_b.npy` beside `NAME.npz`.
-    Beside(PathBuf),
+    Sibling(PathBuf),
     /// The file of the matrix held it, too.
-    Inside,
+    Embedded,
     /// Currents were fed into so many nodes of a network.
     Injections(usize),
     Ones,
@@ -45,19 +45,19 @@ pub fn read_system(
     matrix: &Path,
     rhs: Option<&Path>,
 ) -> Result<(LinearSystem, RhsSource), FileError> {
-    let mut read = read_matrix(open(matrix)?, ReadLimits::default())
+    let mut parsed = read_matrix(open(matrix)?, ReadLimits::default())
         .map_err(|source| FileError::Malformed { path: matrix.to_owned(), source })?;
-    let inside = read.rhs.take();
-    let source = match (rhs, beside(matrix), &inside) {
-        (Some(path), ..) => RhsSource::Given(path.to_owned()),
-        (None, Some(path), _) => RhsSource::Beside(path),
-        (None, None, Some(_)) => RhsSource::Inside,
+    let embedded = parsed.rhs.take();
+    let source = match (rhs, sibling_rhs_path(matrix), &embedded) {
+        (Some(path), ..) => RhsSource::Explicit(path.to_owned()),
+        (None, Some(path), _) => RhsSource::Sibling(path),
+        (None, None, Some(_)) => RhsSource::Embedded,
         (None, None, None) => RhsSource::Ones,
     };
-    let system = with_rhs(matrix, read, |order| match &source {
-        RhsSource::Given(path) | RhsSource::Beside(path) => read_vector(path, order),
-        RhsSource::Inside | RhsSource::Ones | RhsSource::Injections(_) => {
-            Ok(inside.unwrap_or_else(|| vec![1.0; order]))
+    let system = with_rhs(matrix, parsed, |order| match &source {
+        RhsSource::Explicit(path) | RhsSource::Sibling(path) => read_vector(path, order),
+        RhsSource::Embedded | RhsSource::Ones | RhsSource::Injections(_) => {
+            Ok(embedded.unwrap_or_else(|| vec![1.0; order]))
         }
     })?;
     Ok((system, source))
@@ -68,21 +68,21 @@ pub fn read_system(
 /// # Errors
 /// [`FileError`], which names the file.
 pub fn read_matrix_file(matrix: &Path) -> Result<LinearSystem, FileError> {
-    let read = read_matrix(open(matrix)?, ReadLimits::default())
+    let parsed = read_matrix(open(matrix)?, ReadLimits::default())
         .map_err(|source| FileError::Malformed { path: matrix.to_owned(), source })?;
-    with_rhs(matrix, read, |order| Ok(vec![1.0; order]))
+    with_rhs(matrix, parsed, |order| Ok(vec![1.0; order]))
 }
 
 /// The right-hand side is made after the matrix, so that a size that is only claimed allocates nothing.
 fn with_rhs(
     path: &Path,
-    read: MarketMatrix,
+    parsed: RawMatrix,
     rhs: impl FnOnce(usize) -> Result<Vec<f64>, FileError>,
 ) -> Result<LinearSystem, FileError> {
-    let not_a_system = |faults| FileError::NotASystem { path: path.to_owned(), faults };
-    let matrix = assemble(read.rows, read.cols, read.arrays).map_err(not_a_system)?;
+    let invalid_system = |errors| FileError::InvalidSystem { path: path.to_owned(), errors };
+    let matrix = assemble(parsed.rows, parsed.cols, parsed.arrays).map_err(invalid_system)?;
     let rhs = rhs(matrix.rows())?;
-    LinearSystem::new(matrix, rhs).map_err(not_a_system)
+    LinearSystem::new(matrix, rhs).map_err(invalid_system)
 }
 
 /// Reads a vector of `order` numbers: a right-hand side or an initial guess.
@@ -112,15 +112,15 @@ fn open(path: &Path) -> Result<Box<dyn BufRead>, FileError> {
     let mut start = vec![];
     input.by_ref().take(GZIP_MAGIC.len() as u64).read_to_end(&mut start).map_err(unreadable)?;
     let is_gzip = start == GZIP_MAGIC;
-    let whole = Cursor::new(start).chain(input);
+    let stream = Cursor::new(start).chain(input);
     Ok(match is_gzip {
-        true => Box::new(BufReader::with_capacity(1 << 16, MultiGzDecoder::new(whole))),
-        false => Box::new(whole),
+        true => Box::new(BufReader::with_capacity(1 << 16, MultiGzDecoder::new(stream))),
+        false => Box::new(stream),
     })
 }
 
 /// `NAME_b.mtx` for `NAME.mtx`, `NAME_b.npy` for `NAME.npz`, where there is one; any may be gzipped.
-fn beside(matrix: &Path) -> Option<PathBuf> {
+fn sibling_rhs_path(matrix: &Path) -> Option<PathBuf> {
     let name = matrix.file_name()?.to_str()?;
     let (stem, extension) = name.strip_suffix(".gz").unwrap_or(name).rsplit_once('.')?;
     let extension = if extension == "npz" { "npy" } else { extension };
@@ -128,11 +128,12 @@ fn beside(matrix: &Path) -> Option<PathBuf> {
     names.map(|name| matrix.with_file_name(name)).into_iter().find(|path| path.is_file())
 }
 
-const FAULTS_SHOWN: usize = 5;
+const MAX_ERRORS_SHOWN: usize = 5;
 
-fn listed(faults: &[SystemFault]) -> String {
-    let shown: Vec<String> = faults.iter().take(FAULTS_SHOWN).map(ToString::to_string).collect();
-    match faults.len().checked_sub(FAULTS_SHOWN) {
+fn format_errors(errors: &[SystemError]) -> String {
+    let shown: Vec<String> =
+        errors.iter().take(MAX_ERRORS_SHOWN).map(ToString::to_string).collect();
+    match errors.len().checked_sub(MAX_ERRORS_SHOWN) {
         Some(more) if more > 0 => format!("{}; and {more} more", shown.join("; ")),
         _ => shown.join("; "),
     }

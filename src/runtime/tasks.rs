@@ -6,7 +6,7 @@ use actix::{Actor, Addr, Context, Handler, Message};
 use futures_util::future::select;
 
 /// What the first of two futures gives; `preferred` if both are ready. The other one is dropped.
-pub async fn first_of<T>(preferred: impl Future<Output = T>, other: impl Future<Output = T>) -> T {
+pub async fn race<T>(preferred: impl Future<Output = T>, other: impl Future<Output = T>) -> T {
     select(pin!(preferred), pin!(other)).await.factor_first().0
 }
 

@@ -33,10 +33,10 @@ struct State {
 struct Sleepers {
     /// By when they are to be woken, and those of one moment by who began first.
     waiting: BTreeMap<(Moment, u64), Waker>,
-    begun: u64,
+    last_id: u64,
     /// A task that has the runtime look around again when time has passed. Who is woken may be kept from his turn,
     /// as on a node that is frozen, and then nothing else would.
-    watchman: Option<Waker>,
+    driver_waker: Option<Waker>,
 }
 
 impl Timeline {
@@ -46,11 +46,11 @@ impl Timeline {
     /// When the system has nothing left for one.
     pub fn runtime(&self) -> io::Result<Runtime> {
         // The runtime lives as long as a waker of it is kept here, and must not keep this in turn.
-        let (state, watched) = (Arc::downgrade(&self.0), self.clone());
-        let go_on = move || state.upgrade().into_iter().for_each(|state| Self(state).go_on());
-        let runtime = Builder::new_current_thread().on_thread_park(go_on).build()?;
+        let (state, timeline) = (Arc::downgrade(&self.0), self.clone());
+        let advance = move || state.upgrade().into_iter().for_each(|state| Self(state).advance());
+        let runtime = Builder::new_current_thread().on_thread_park(advance).build()?;
         runtime.spawn(poll_fn(move |context| {
-            watched.sleepers().watchman = Some(context.waker().clone());
+            timeline.sleepers().driver_waker = Some(context.waker().clone());
             Poll::<()>::Pending
         }));
         Ok(runtime)
@@ -66,15 +66,15 @@ impl Timeline {
     }
 
     /// Everybody waits: wakes those whose moment comes next.
-    fn go_on(&self) {
+    fn advance(&self) {
         let Some(&(next, _)) = self.sleepers().waiting.keys().next() else { return };
         self.0.now.store(next.nanoseconds(), Ordering::Relaxed);
         while let Some(waker) = self.take_due(next) {
             waker.wake();
         }
-        let watchman = self.sleepers().watchman.take();
-        if let Some(watchman) = watchman {
-            watchman.wake();
+        let driver_waker = self.sleepers().driver_waker.take();
+        if let Some(driver_waker) = driver_waker {
+            driver_waker.wake();
         }
     }
 
@@ -112,25 +112,25 @@ impl Future for VirtualSleep {
             return Poll::Pending;
         }
         let mut sleepers = self.timeline.sleepers();
-        let number = match &self.waiting {
-            Some((number, _)) => *number,
+        let id = match &self.waiting {
+            Some((id, _)) => *id,
             None => {
-                sleepers.begun += 1;
-                sleepers.begun
+                sleepers.last_id += 1;
+                sleepers.last_id
             }
         };
-        let former = sleepers.waiting.insert((self.until, number), waker.clone());
+        let previous = sleepers.waiting.insert((self.until, id), waker.clone());
         drop(sleepers);
-        drop(former);
-        self.waiting = Some((number, waker.clone()));
+        drop(previous);
+        self.waiting = Some((id, waker.clone()));
         Poll::Pending
     }
 }
 
 impl Drop for VirtualSleep {
     fn drop(&mut self) {
-        if let Some((number, _)) = self.waiting {
-            let waker = self.timeline.sleepers().waiting.remove(&(self.until, number));
+        if let Some((id, _)) = self.waiting {
+            let waker = self.timeline.sleepers().waiting.remove(&(self.until, id));
             drop(waker);
         }
     }
@@ -145,34 +145,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_year_passes_at_once_and_everybody_wakes_in_turn_at_his_moment() {
+    fn sleepers_wake_in_deadline_order_without_real_delay() {
         let (timeline, woken) = (Timeline::default(), RefCell::new(vec![]));
         let year = Duration::from_secs(365 * 24 * 3_600);
         let delays = [year, Duration::from_nanos(3), Duration::ZERO, Duration::from_nanos(3)];
-        let sleepers = (0..).zip(delays).map(|(who, delay)| {
+        let sleepers = (0..).zip(delays).map(|(id, delay)| {
             let (timeline, woken) = (&timeline, &woken);
             async move {
                 timeline.sleep(delay).await;
-                woken.borrow_mut().push((who, timeline.now().since(Moment::default())));
+                woken.borrow_mut().push((id, timeline.now().since(Moment::default())));
             }
         });
         timeline.runtime().expect("a runtime").block_on(join_all(sleepers));
-        let [last, soon, at_once, _] = delays;
-        assert_eq!(woken.take(), [(2, at_once), (1, soon), (3, soon), (0, last)]);
+        let [last, soon, immediate, _] = delays;
+        assert_eq!(woken.take(), [(2, immediate), (1, soon), (3, soon), (0, last)]);
     }
 
     #[test]
-    fn time_goes_on_when_those_who_are_woken_do_nothing() {
+    fn time_advances_when_woken_tasks_do_nothing() {
         let timeline = Timeline::default();
         let second = Duration::from_secs(1);
-        let mut deaf = Box::pin(timeline.sleep(second));
-        assert!(deaf.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let mut unpolled = Box::pin(timeline.sleep(second));
+        assert!(unpolled.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         timeline.runtime().expect("a runtime").block_on(timeline.sleep(2 * second));
         assert_eq!(timeline.now().since(Moment::default()), 2 * second);
     }
 
     #[test]
-    fn nobody_waits_for_a_sleep_that_was_dropped() {
+    fn dropped_sleep_is_deregistered() {
         let timeline = Timeline::default();
         timeline.runtime().expect("a runtime").block_on(async {
             let (long, short) = (Duration::from_secs(9), Duration::from_secs(1));

@@ -19,17 +19,17 @@ impl<T> Watched<T> {
 
     /// Gives the former value.
     pub fn replace(&self, value: T) -> T {
-        let former = std::mem::replace(&mut *self.borrow(), value);
+        let previous = std::mem::replace(&mut *self.borrow(), value);
         self.changed.notify_waiters();
-        former
+        previous
     }
 
     /// Resolves as soon as there is what `look` looks for in the value.
-    pub async fn find<U>(&self, look: impl Fn(&T) -> Option<U>) -> U {
+    pub async fn wait_for<U>(&self, check: impl Fn(&T) -> Option<U>) -> U {
         loop {
             // Hears of every change from now on.
             let changed = self.changed.notified();
-            let found = look(&self.borrow());
+            let found = check(&self.borrow());
             match found {
                 Some(found) => return found,
                 None => changed.await,

@@ -12,37 +12,39 @@ use actix::{
 use tokio::sync::oneshot;
 
 use crate::ids::{FrameSequence, SessionId};
-use crate::policy::durability::{self, AtWork, Durability};
+use crate::policy::durability::{self, Durability, StoreActivity};
 use crate::policy::scheduling::Lane;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
-use crate::session::effect::{Alarm, Answered, Effect, Input, Newcomer, Observed, ReadAnswer};
-use crate::session::inline_runs::InlineRuns;
-use crate::session::log::WAITING_EDITS_MAX;
-use crate::session::messages::{
-    ApplyCosts, ApplyFeed, AskCertificate, AskEntries, AskMatrix, CostsUnavailable, DriftFound,
-    ForgetKept, FromCoordinator, GetSessionStatus, Keep, KeepDone, ListenerGone, Observe, Outdated,
-    Park, ProbeRows, QuantumDone, QuestionUnavailable, ReadSolution, RunQuantum, RunSetUp,
-    SessionEnded, SessionGrew, SessionRests, SessionSeed, SetUpDone, SolutionUnavailable,
-    StopSession, Subscribe, ToCoordinator, Verify,
+use crate::session::effect::{
+    Effect, Input, LateJoiner, QueryReply, ReadReply, ResidualSamples, Timer,
 };
-use crate::session::mistakes::Mistakes;
-use crate::session::question::{Answer, EntriesState, MatrixState, ProbedState, Question};
-use crate::session::state::{Circumstances, State};
+use crate::session::inline_dispatcher::InlineDispatcher;
+use crate::session::messages::{
+    ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, FromCoordinator, GetSessionStatus,
+    Observe, Outdated, Persist, PersistDone, ProbeRows, QuantumDone, QueryEntries, QueryError,
+    QueryMatrix, ReadSolution, RequestCertificate, RunQuantum, RunSetup, SessionEnded,
+    SessionError, SessionIdleChanged, SessionMemoryChanged, SessionSeed, SetupDone, SolutionError,
+    StopSession, Subscribe, SubscriberGone, ToCoordinator, Verify,
+};
+use crate::session::query::{EntriesResult, MatrixSnapshot, ProbeResult, Query, QueryResult};
+use crate::session::seeded_bugs::SeededBugs;
+use crate::session::state::{SessionContext, State};
 use crate::session::timer::run_later;
-use crate::session::watching::ListenerWatcher;
-use crate::stream::announcer::{Announcer, Joined};
+use crate::session::update_log::MAX_PENDING_EDITS;
+use crate::session::watchdog::SubscriberWatchdog;
+use crate::stream::publisher::{CatchUp, Publisher};
 
 /// What `node` connects a session to.
 pub struct SessionLinks {
     /// For inline runs, on the session's thread.
-    pub inline: InlineRuns,
+    pub inline: InlineDispatcher,
     pub queue: Recipient<RunQuantum>,
-    pub set_ups: Recipient<RunSetUp>,
+    pub setups: Recipient<RunSetup>,
     pub ended: Recipient<SessionEnded>,
-    pub grew: Recipient<SessionGrew>,
-    pub rests: Recipient<SessionRests>,
+    pub memory_changed: Recipient<SessionMemoryChanged>,
+    pub idle_changed: Recipient<SessionIdleChanged>,
     pub verify: Recipient<Verify>,
     pub observe: Recipient<Observe>,
     /// None where nothing is kept.
@@ -50,15 +52,15 @@ pub struct SessionLinks {
     /// None where nobody certifies the session.
     pub coordinator: Option<Recipient<ToCoordinator>>,
     /// As in its [`SessionHandle`](crate::session::messages::SessionHandle).
-    pub has_left: Arc<AtomicBool>,
+    pub has_departed: Arc<AtomicBool>,
 }
 
 /// How a session reaches the store.
 pub struct StoreLink {
-    pub keep: Recipient<Keep>,
-    pub forget: Recipient<ForgetKept>,
+    pub persist: Recipient<Persist>,
+    pub delete: Recipient<DeleteStored>,
     pub durability: Durability,
-    pub at_work: AtWork,
+    pub store_activity: StoreActivity,
 }
 
 /// The actor that owns one `x`.
@@ -68,9 +70,9 @@ pub struct Session {
     stall_timeout: Duration,
     links: SessionLinks,
     state: State,
-    announcer: Announcer,
-    alarms: BTreeMap<Alarm, SpawnHandle>,
-    mistakes: Mistakes,
+    publisher: Publisher,
+    timers: BTreeMap<Timer, SpawnHandle>,
+    seeded_bugs: SeededBugs,
 }
 
 impl Session {
@@ -81,53 +83,57 @@ impl Session {
         links: SessionLinks,
     ) -> Self {
         let id = seed.session;
-        let mut announcer = Announcer::new(id, environment.clone(), config.history_bytes_max);
+        let mut publisher = Publisher::new(id, environment.clone(), config.max_history_bytes);
         if let Some(restored) = &seed.restored {
-            let first = durability::first_number(restored.life);
-            let closed_with = restored.closed_with;
-            announcer.go_on_after(FrameSequence(first), closed_with);
+            let first = durability::epoch_start(restored.epoch);
+            let final_sequence = restored.final_sequence;
+            publisher.resume_after(FrameSequence(first), final_sequence);
         }
-        let circumstances = Circumstances {
+        let context = SessionContext {
             now: environment.clock.now(),
             wall: environment.clock.wall(),
             config,
             durability: links.store.as_ref().map(|store| store.durability),
-            at_work: links.store.as_ref().map_or_else(AtWork::default, |it| it.at_work.clone()),
+            store_activity: links
+                .store
+                .as_ref()
+                .map_or_else(StoreActivity::default, |it| it.store_activity.clone()),
             validators: links
                 .coordinator
                 .as_ref()
                 .and(environment.keys.as_ref())
                 .map(|keys| keys.validators.all().len()),
-            draws: environment.entropy.stream(&format!("checks of {id}")),
+            rng: environment.entropy.stream(&format!("checks of {id}")),
         };
         Self {
             id,
             stall_timeout: config.stall_timeout,
             links,
-            state: State::new(seed, circumstances),
-            announcer,
-            alarms: BTreeMap::new(),
-            mistakes: Mistakes::of(&environment),
+            state: State::new(seed, context),
+            publisher,
+            timers: BTreeMap::new(),
+            seeded_bugs: SeededBugs::new(&environment),
             environment,
         }
     }
 
     /// Gives the state an input and does what it wants done.
-    fn tell(&mut self, input: Input, ctx: &mut Context<Self>) {
+    fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
         let (mut first, mut inputs) = (Some(input), VecDeque::new());
-        if cfg!(feature = "mistakes") {
-            inputs
-                .extend(first.take().into_iter().flat_map(|input| self.mistakes.with_input(input)));
+        if cfg!(feature = "seeded-bugs") {
+            inputs.extend(
+                first.take().into_iter().flat_map(|input| self.seeded_bugs.filter_input(input)),
+            );
         }
         while let Some(input) = first.take().or_else(|| inputs.pop_front()) {
-            let mut effects = self.state.on(input, self.environment.clock.now());
-            if cfg!(feature = "mistakes") {
-                effects = self.mistakes.with_effects(effects);
+            let mut effects = self.state.handle(input, self.environment.clock.now());
+            if cfg!(feature = "seeded-bugs") {
+                effects = self.seeded_bugs.filter_effects(effects);
             }
             for effect in effects {
                 inputs.extend(self.perform(effect, ctx));
             }
-            inputs.extend(self.mistakes.early());
+            inputs.extend(self.seeded_bugs.pop_premature());
         }
     }
 
@@ -135,31 +141,35 @@ impl Session {
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) -> Option<Input> {
         let session = self.id;
         match effect {
-            Effect::Announce { system_version, bodies } => {
-                self.announcer.announce(system_version, bodies);
+            Effect::Publish { system_version, bodies } => {
+                self.publisher.publish(system_version, bodies);
             }
-            Effect::AnnounceTo { subscription, system_version, bodies } => {
-                self.announcer.announce_to(subscription, system_version, bodies);
+            Effect::PublishTo { subscription, system_version, bodies } => {
+                self.publisher.publish_to(subscription, system_version, bodies);
             }
-            Effect::Join { subscription, subscribe, is_late } => {
-                let Subscribe { listener, include_solution, from } = subscribe;
-                let (listener_watch, gone) = (listener.watch(), ctx.address().recipient());
-                let watched =
-                    ListenerWatcher { session, subscription, listener: listener_watch, gone };
-                actix_rt::spawn(watched.watch(self.environment.clone(), self.stall_timeout));
-                let gap = match self.announcer.add(subscription, listener, include_solution, from) {
-                    Joined::New => None,
-                    Joined::Resumed => return None,
-                    Joined::Missed(gap) => Some(gap),
+            Effect::Subscribe { subscription, subscribe, is_late } => {
+                let Subscribe { subscriber, include_solution, from } = subscribe;
+                let (monitor, gone) = (subscriber.monitor(), ctx.address().recipient());
+                let watchdog = SubscriberWatchdog { session, subscription, monitor, gone };
+                actix_rt::spawn(watchdog.run(self.environment.clone(), self.stall_timeout));
+                let gap = match self.publisher.subscribe(
+                    subscription,
+                    subscriber,
+                    include_solution,
+                    from,
+                ) {
+                    CatchUp::Fresh => None,
+                    CatchUp::Resumed => return None,
+                    CatchUp::Gap(gap) => Some(gap),
                 };
                 if is_late {
-                    self.announcer.expect_own(subscription, gap);
+                    self.publisher.begin_catch_up(subscription, gap);
                 }
-                let newcomer = Newcomer { subscription, include_solution, gap };
-                return is_late.then_some(Input::Joined(newcomer));
+                let joiner = LateJoiner { subscription, include_solution, gap };
+                return is_late.then_some(Input::LateJoin(joiner));
             }
-            Effect::Part(subscription) => self.announcer.remove(subscription),
-            Effect::Run(quantum) => {
+            Effect::Unsubscribe(subscription) => self.publisher.unsubscribe(subscription),
+            Effect::RunQuantum(quantum) => {
                 let lane = quantum.lane;
                 let run = RunQuantum { quantum, reply_to: ctx.address().recipient() };
                 match lane {
@@ -167,101 +177,102 @@ impl Session {
                     Lane::Short | Lane::Heavy => self.links.queue.do_send(run),
                 }
             }
-            Effect::MakeSetUp(job, unwanted) => self.links.set_ups.do_send(RunSetUp {
+            Effect::RunSetup(job, cancel) => self.links.setups.do_send(RunSetup {
                 session,
                 job,
-                asked_at: self.environment.clock.now(),
-                unwanted,
+                requested_at: self.environment.clock.now(),
+                cancel,
                 reply_to: ctx.address().recipient(),
             }),
-            Effect::Keep { ticket, what } => {
+            Effect::Persist { ticket, record } => {
                 if let Some(store) = &self.links.store {
                     let reply_to = ctx.address().recipient();
-                    store.keep.do_send(Keep { session, what, ticket, reply_to });
+                    store.persist.do_send(Persist { session, record, ticket, reply_to });
                 }
             }
-            Effect::Forget => {
+            Effect::DeleteStored => {
                 if let Some(store) = &self.links.store {
-                    store.forget.do_send(ForgetKept(session));
+                    store.delete.do_send(DeleteStored(session));
                 }
             }
-            Effect::Check { challenge: asked, unknowns } => {
-                let verify = Verify { probes: ctx.address().recipient(), unknowns, asked };
-                let checked = self.links.verify.send(verify).into_actor(self);
-                ctx.spawn(checked.map(|answered, session, ctx| {
-                    session.tell(Input::Checked(answered.ok().and_then(Result::ok)), ctx);
+            Effect::Verify { challenge: request, unknowns } => {
+                let verify =
+                    Verify { probes: ctx.address().recipient(), unknowns, challenge: request };
+                let verification = self.links.verify.send(verify).into_actor(self);
+                ctx.spawn(verification.map(|reply, session, ctx| {
+                    session.dispatch(Input::Verified(reply.ok().and_then(Result::ok)), ctx);
                 }));
             }
             Effect::Observe(observed) => {
-                let Observed { states, judged_by_trend, gap, is_new_run } = observed;
+                let ResidualSamples { states, growth_means_divergence, residual_gap, is_new_run } =
+                    observed;
                 let reply_to = ctx.address().recipient();
                 self.links.observe.do_send(Observe {
                     session,
                     states,
-                    judged_by_trend,
-                    gap,
+                    growth_means_divergence,
+                    residual_gap,
                     is_new_run,
                     reply_to,
                 });
             }
-            Effect::Certify(news) => match (&self.links.coordinator, news) {
-                (Some(coordinator), news) => coordinator.do_send(news),
-                (None, ToCoordinator::Asked(asked, _)) => {
-                    drop(asked.answer.send(Err(QuestionUnavailable::NotCertified)))
+            Effect::Certify(message) => match (&self.links.coordinator, message) {
+                (Some(coordinator), message) => coordinator.do_send(message),
+                (None, ToCoordinator::Request(request, _)) => {
+                    drop(request.reply_to.send(Err(QueryError::NotCertified)))
                 }
                 (None, _) => {}
             },
-            Effect::Grew(memory_bytes) => {
-                self.links.grew.do_send(SessionGrew { session, memory_bytes });
+            Effect::MemoryChanged(memory_bytes) => {
+                self.links.memory_changed.do_send(SessionMemoryChanged { session, memory_bytes });
             }
-            Effect::Rests { is_idle } => {
-                self.links.rests.do_send(SessionRests { session, is_idle });
+            Effect::IdleChanged { is_idle } => {
+                self.links.idle_changed.do_send(SessionIdleChanged { session, is_idle });
             }
-            Effect::HasLeft => self.links.has_left.store(true, Ordering::Relaxed),
+            Effect::MarkDeparted => self.links.has_departed.store(true, Ordering::Relaxed),
             Effect::Ended(ended) => self.links.ended.do_send(ended),
             Effect::Record(event) => self.environment.recorder.record(event),
-            Effect::Wake(alarm, after) => {
-                let elapsed =
-                    run_later(ctx, &self.environment.clock, after, move |session, ctx| {
-                        session.alarms.remove(&alarm);
-                        session.tell(Input::Elapsed(alarm), ctx);
-                    });
-                if let Some(earlier) = self.alarms.insert(alarm, elapsed) {
-                    ctx.cancel_future(earlier);
+            Effect::SetTimer(timer, after) => {
+                let handle = run_later(ctx, &self.environment.clock, after, move |session, ctx| {
+                    session.timers.remove(&timer);
+                    session.dispatch(Input::TimerFired(timer), ctx);
+                });
+                if let Some(previous) = self.timers.insert(timer, handle) {
+                    ctx.cancel_future(previous);
                 }
             }
-            Effect::Silence(alarm) => {
-                self.alarms.remove(&alarm).map(|handle| ctx.cancel_future(handle));
+            Effect::CancelTimer(timer) => {
+                self.timers.remove(&timer).map(|handle| ctx.cancel_future(handle));
             }
             // A pending timer would keep the actor alive after its last handle is gone.
-            Effect::SilenceAll => {
-                for (_, handle) in std::mem::take(&mut self.alarms) {
+            Effect::CancelAllTimers => {
+                for (_, handle) in std::mem::take(&mut self.timers) {
                     ctx.cancel_future(handle);
                 }
             }
             // Who has gone by now needs no answer.
-            Effect::AnswerCosts(sender, answer) => drop(sender.send(answer)),
-            Effect::AnswerQuestion(asker, answer) => drop(asker.send(answer)),
-            Effect::AnswerReader(reader, answer) => drop(reader.send(*answer)),
-            Effect::AnswerStopper(stopper) => drop(stopper.send(())),
-            Effect::Then(input) => return Some(*input),
+            Effect::ReplyToUpdates(reply_to, result) => drop(reply_to.send(result)),
+            Effect::ReplyToQuery(reply_to, result) => drop(reply_to.send(result)),
+            Effect::ReplyToRead(reply_to, result) => drop(reply_to.send(*result)),
+            Effect::ReplyToStop(reply_to) => drop(reply_to.send(())),
+            Effect::Enqueue(input) => return Some(*input),
         }
         None
     }
 
-    /// The answer to a question when there is one; `of_kind` takes it for what was asked for.
-    fn ask<T: 'static>(
+    /// The answer to a question when there is one; `extract` takes it for what was asked for.
+    fn query<T: 'static>(
         &mut self,
-        question: Question,
-        of_kind: fn(Answer) -> Option<T>,
+        query: Query,
+        extract: fn(QueryResult) -> Option<T>,
         ctx: &mut Context<Self>,
-    ) -> Cancellable<Result<T, QuestionUnavailable>> {
-        let (asker, answered) = oneshot::channel::<Answered>();
-        self.tell(Input::Question { question, asker }, ctx);
+    ) -> Cancellable<Result<T, QueryError>> {
+        let (reply_to, reply) = oneshot::channel::<QueryReply>();
+        self.dispatch(Input::Query { query, reply_to }, ctx);
         Cancellable::new(async move {
-            let ended = || CostsUnavailable::Ended.into();
-            let answer = answered.await.unwrap_or_else(|_| Err(ended()))?;
-            of_kind(answer).ok_or_else(ended)
+            let ended = || SessionError::Ended.into();
+            let result = reply.await.unwrap_or_else(|_| Err(ended()))?;
+            extract(result).ok_or_else(ended)
         })
     }
 }
@@ -270,68 +281,68 @@ impl Actor for Session {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.tell(Input::Started, ctx);
+        self.dispatch(Input::Started, ctx);
     }
 }
 
-impl Handler<ApplyCosts> for Session {
+impl Handler<ApplyUpdates> for Session {
     type Result = ();
 
-    fn handle(&mut self, apply: ApplyCosts, ctx: &mut Self::Context) {
-        let ApplyCosts { changes, answer: sender } = apply;
-        if self.environment.fills_queues() && self.state.refusal_of_changes().is_none() {
-            let (pending, pending_max) = (WAITING_EDITS_MAX, WAITING_EDITS_MAX);
-            let full = CostsUnavailable::TooManyPending { pending, pending_max };
+    fn handle(&mut self, request: ApplyUpdates, ctx: &mut Self::Context) {
+        let ApplyUpdates { updates, reply_to } = request;
+        if self.environment.should_fill_queues() && self.state.update_rejection().is_none() {
+            let (pending, max_pending) = (MAX_PENDING_EDITS, MAX_PENDING_EDITS);
+            let full = SessionError::TooManyPending { pending, max_pending };
             // Who has gone by now needs no answer.
-            return drop(sender.send(Err(full)));
+            return drop(reply_to.send(Err(full)));
         }
-        self.tell(Input::Changes { changes, sender }, ctx);
+        self.dispatch(Input::Updates { updates, reply_to }, ctx);
     }
 }
 
-impl Handler<AskEntries> for Session {
-    type Result = Cancellable<Result<EntriesState, QuestionUnavailable>>;
+impl Handler<QueryEntries> for Session {
+    type Result = Cancellable<Result<EntriesResult, QueryError>>;
 
-    fn handle(&mut self, ask: AskEntries, ctx: &mut Self::Context) -> Self::Result {
-        let entries = |answer| match answer {
-            Answer::Entries(state) => Some(state),
-            Answer::Probes(_) | Answer::Matrix(_) => None,
+    fn handle(&mut self, request: QueryEntries, ctx: &mut Self::Context) -> Self::Result {
+        let entries = |result| match result {
+            QueryResult::Entries(state) => Some(state),
+            QueryResult::Probes(_) | QueryResult::Matrix(_) => None,
         };
-        self.ask(Question::Entries(ask.0), entries, ctx)
+        self.query(Query::Entries(request.0), entries, ctx)
     }
 }
 
 impl Handler<ProbeRows> for Session {
-    type Result = Cancellable<Result<ProbedState, QuestionUnavailable>>;
+    type Result = Cancellable<Result<ProbeResult, QueryError>>;
 
-    fn handle(&mut self, ask: ProbeRows, ctx: &mut Self::Context) -> Self::Result {
-        let probes = |answer| match answer {
-            Answer::Probes(state) => Some(state),
-            Answer::Entries(_) | Answer::Matrix(_) => None,
+    fn handle(&mut self, request: ProbeRows, ctx: &mut Self::Context) -> Self::Result {
+        let probes = |result| match result {
+            QueryResult::Probes(state) => Some(state),
+            QueryResult::Entries(_) | QueryResult::Matrix(_) => None,
         };
-        self.ask(Question::Probes(ask.0), probes, ctx)
+        self.query(Query::Probes(request.0), probes, ctx)
     }
 }
 
-impl Handler<AskMatrix> for Session {
-    type Result = Cancellable<Result<MatrixState, QuestionUnavailable>>;
+impl Handler<QueryMatrix> for Session {
+    type Result = Cancellable<Result<MatrixSnapshot, QueryError>>;
 
-    fn handle(&mut self, _: AskMatrix, ctx: &mut Self::Context) -> Self::Result {
-        let matrix = |answer| match answer {
-            Answer::Matrix(state) => Some(state),
-            Answer::Entries(_) | Answer::Probes(_) => None,
+    fn handle(&mut self, _: QueryMatrix, ctx: &mut Self::Context) -> Self::Result {
+        let matrix = |result| match result {
+            QueryResult::Matrix(state) => Some(state),
+            QueryResult::Entries(_) | QueryResult::Probes(_) => None,
         };
-        self.ask(Question::Matrix, matrix, ctx)
+        self.query(Query::Matrix, matrix, ctx)
     }
 }
 
 impl Handler<ReadSolution> for Session {
-    type Result = Cancellable<ReadAnswer>;
+    type Result = Cancellable<ReadReply>;
 
     fn handle(&mut self, read: ReadSolution, ctx: &mut Self::Context) -> Self::Result {
-        let (reader, answered) = oneshot::channel();
-        self.tell(Input::Read { solves: read.solves, reader }, ctx);
-        Cancellable::new(async move { answered.await.unwrap_or(Err(SolutionUnavailable::NoState)) })
+        let (reply_to, reply) = oneshot::channel();
+        self.dispatch(Input::Read { min_version: read.min_version, reply_to }, ctx);
+        Cancellable::new(async move { reply.await.unwrap_or(Err(SolutionError::NoState)) })
     }
 }
 
@@ -347,8 +358,8 @@ impl Handler<StopSession> for Session {
     type Result = Cancellable<()>;
 
     fn handle(&mut self, stop: StopSession, ctx: &mut Self::Context) -> Self::Result {
-        let (stopper, stopped) = oneshot::channel();
-        self.tell(Input::Stop { reason: stop.0, stopper }, ctx);
+        let (reply_to, stopped) = oneshot::channel();
+        self.dispatch(Input::Stop { reason: stop.0, reply_to }, ctx);
         Cancellable::new(async move {
             // The sender is dropped unanswered only when the session itself is gone.
             let _ = stopped.await;
@@ -363,21 +374,21 @@ macro_rules! inputs {
             type Result = ();
 
             fn handle(&mut self, $pattern: $message, ctx: &mut Self::Context) {
-                self.tell($input, ctx);
+                self.dispatch($input, ctx);
             }
         }
     )*};
 }
 inputs! {
-    QuantumDone: done => Input::QuantumDone(done.returned);
-    SetUpDone: done => Input::SetUpDone(done.finished);
-    KeepDone: KeepDone { ticket, kept } => Input::KeepDone { ticket, kept };
-    DriftFound: found => Input::DriftFound(found.0);
+    QuantumDone: done => Input::QuantumDone(done.result);
+    SetupDone: done => Input::SetupDone(done.finished);
+    PersistDone: PersistDone { ticket, result } => Input::PersistDone { ticket, result };
+    DriftDetected: found => Input::DriftDetected(found.0);
     Subscribe: subscribe => Input::Subscribe(subscribe);
-    ListenerGone: gone => Input::ListenerGone(gone.subscription, gone.cause);
-    AskCertificate: asked => Input::Certificate(asked);
-    FromCoordinator: news => Input::Coordinator(news);
-    ApplyFeed: apply => Input::Feed(apply);
+    SubscriberGone: gone => Input::SubscriberGone(gone.subscription, gone.cause);
+    RequestCertificate: request => Input::Certificate(request);
+    FromCoordinator: message => Input::Coordinator(message);
+    ApplyFeed: request => Input::Feed(request);
     Outdated: outdated => Input::Outdated(outdated.0);
-    Park: _ => Input::Park;
+    Evict: _ => Input::Evict;
 }

@@ -4,157 +4,157 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use weir_solver::CancelToken;
-use weir_solver::advanced::{Outcome, SetUpJob};
+use weir_solver::advanced::{Outcome, SetupJob};
 
 use crate::ids::{SubscriptionId, SystemVersion};
-use crate::policy::correcting::Drift;
+use crate::policy::correction::Drift;
 use crate::policy::residuals::Observation;
 use crate::protocol::frame::{EndReason, FrameBody, Gap};
-use crate::runtime::event::{Event, SubscriberLeft};
-use crate::runtime::storage::StorageFault;
+use crate::runtime::event::{Event, LeaveReason};
+use crate::runtime::storage::StorageError;
 use crate::session::messages::{
-    ApplyFeed, AskCertificate, Challenge, CostVerdicts, CostsUnavailable, FromCoordinator, Kept,
-    QuestionUnavailable, Reading, SessionEnded, SolutionUnavailable, Subscribe, ToCoordinator,
-    Verification,
+    ApplyFeed, Challenge, FromCoordinator, QueryError, ReadResult, RequestCertificate,
+    SessionEnded, SessionError, SolutionError, StoreWrite, Subscribe, ToCoordinator,
+    UpdateVerdicts, Verification,
 };
-use crate::session::question::{Answer, Question};
+use crate::session::query::{Query, QueryResult};
 use crate::session::solve::{
-    FinishedSetUp, Quantum, QuantumReport, Solve, SourcedDelta, WorkerFailure,
+    FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, WorkerFailure,
 };
 
 /// What a session is told.
 pub enum Input {
     Started,
     /// Changes to be worked in, each as a whole or not at all.
-    Changes {
-        changes: Vec<SourcedDelta>,
-        sender: oneshot::Sender<CostsAnswer>,
+    Updates {
+        updates: Vec<SourcedUpdate>,
+        reply_to: oneshot::Sender<UpdateReply>,
     },
-    Question {
-        question: Question,
-        asker: oneshot::Sender<Answered>,
+    Query {
+        query: Query,
+        reply_to: oneshot::Sender<QueryReply>,
     },
     /// Changes from a feed.
     Feed(ApplyFeed),
     /// Somebody reads `x`, when it solves this version if one is named.
     Read {
-        solves: Option<SystemVersion>,
-        reader: oneshot::Sender<ReadAnswer>,
+        min_version: Option<SystemVersion>,
+        reply_to: oneshot::Sender<ReadReply>,
     },
     /// The solve is back from a worker, unless it was lost.
     QuantumDone(Result<(Box<Solve>, QuantumReport), WorkerFailure>),
     /// What a quantum came to has been told. The session goes on, or ends for a reason that it was given meanwhile.
-    QuantumTold {
+    QuantumPublished {
         outcome: Option<Outcome>,
-        ends: Option<EndReason>,
+        end_reason: Option<EndReason>,
         /// How long the quantum took.
-        took: Duration,
+        elapsed: Duration,
     },
     /// A set-up is back; none where nobody wanted it any more.
-    SetUpDone(Option<FinishedSetUp>),
+    SetupDone(Option<FinishedSetup>),
     /// What the store has made of everything up to this ticket.
-    KeepDone {
+    PersistDone {
         ticket: u64,
-        kept: Result<(), StorageFault>,
+        result: Result<(), StorageError>,
     },
     /// What a check came to that the session had asked for; none where there was no answer.
-    Checked(Option<Verification>),
-    DriftFound(Drift),
-    Certificate(AskCertificate),
+    Verified(Option<Verification>),
+    DriftDetected(Drift),
+    Certificate(RequestCertificate),
     Coordinator(FromCoordinator),
     Subscribe(Subscribe),
     /// A listener that came late is there.
-    Joined(Newcomer),
-    ListenerGone(SubscriptionId, SubscriberLeft),
+    LateJoin(LateJoiner),
+    SubscriberGone(SubscriptionId, LeaveReason),
     Stop {
         reason: EndReason,
         /// Is told when every listener has had the end.
-        stopper: oneshot::Sender<()>,
+        reply_to: oneshot::Sender<()>,
     },
-    Park,
+    Evict,
     /// See [`Outdated`](crate::session::messages::Outdated).
     Outdated(Option<u32>),
     /// The time of an alarm has come.
-    Elapsed(Alarm),
+    TimerFired(Timer),
 }
 
 /// What is to be done for a session.
 pub enum Effect {
     /// Tells all who listen, under the next numbers.
-    Announce {
+    Publish {
         system_version: SystemVersion,
         bodies: Vec<FrameBody>,
     },
     /// Tells one listener what only it needs.
-    AnnounceTo {
+    PublishTo {
         subscription: SubscriptionId,
         system_version: SystemVersion,
         bodies: Vec<FrameBody>,
     },
     /// Lets a listener in. One that is late and has missed frames for good, or needs the state, is to be told of by
-    /// [`Input::Joined`].
-    Join {
+    /// [`Input::LateJoin`].
+    Subscribe {
         subscription: SubscriptionId,
         subscribe: Subscribe,
         is_late: bool,
     },
-    Part(SubscriptionId),
+    Unsubscribe(SubscriptionId),
     /// Gives the solve to a worker; it comes back with [`Input::QuantumDone`].
-    Run(Box<Quantum>),
-    /// Has a set-up made while the solve goes on, until [`Input::SetUpDone`].
-    MakeSetUp(Box<SetUpJob>, CancelToken),
-    /// Gives something to the store, until [`Input::KeepDone`].
-    Keep {
+    RunQuantum(Box<Quantum>),
+    /// Has a set-up made while the solve goes on, until [`Input::SetupDone`].
+    RunSetup(Box<SetupJob>, CancelToken),
+    /// Gives something to the store, until [`Input::PersistDone`].
+    Persist {
         ticket: u64,
-        what: Kept,
+        record: StoreWrite,
     },
     /// Nothing of the session need be kept any more.
-    Forget,
-    /// Has a state of its own checked, until [`Input::Checked`].
-    Check {
+    DeleteStored,
+    /// Has a state of its own checked, until [`Input::Verified`].
+    Verify {
         challenge: Challenge,
         unknowns: usize,
     },
     /// Has states looked at for drift.
-    Observe(Observed),
+    Observe(ResidualSamples),
     /// Tells its coordinator.
     Certify(ToCoordinator),
     /// Tells the directory how much memory it holds.
-    Grew(u64),
+    MemoryChanged(u64),
     /// Tells the directory whether it may be parked.
-    Rests {
+    IdleChanged {
         is_idle: bool,
     },
     /// It goes to the store without being told to. Comes before all that anybody hears of it.
-    HasLeft,
+    MarkDeparted,
     Ended(SessionEnded),
     Record(Event),
-    /// Asks for [`Input::Elapsed`] after so long, in the place of an earlier alarm of this kind.
-    Wake(Alarm, Duration),
-    Silence(Alarm),
-    SilenceAll,
-    AnswerCosts(oneshot::Sender<CostsAnswer>, CostsAnswer),
-    AnswerQuestion(oneshot::Sender<Answered>, Answered),
-    AnswerReader(oneshot::Sender<ReadAnswer>, Box<ReadAnswer>),
-    AnswerStopper(oneshot::Sender<()>),
+    /// Asks for [`Input::TimerFired`] after so long, in the place of an earlier alarm of this kind.
+    SetTimer(Timer, Duration),
+    CancelTimer(Timer),
+    CancelAllTimers,
+    ReplyToUpdates(oneshot::Sender<UpdateReply>, UpdateReply),
+    ReplyToQuery(oneshot::Sender<QueryReply>, QueryReply),
+    ReplyToRead(oneshot::Sender<ReadReply>, Box<ReadReply>),
+    ReplyToStop(oneshot::Sender<()>),
     /// Tells the session this when all has been done that was wanted before.
-    Then(Box<Input>),
+    Enqueue(Box<Input>),
 }
 
 /// What a sender of changes is told.
-pub type CostsAnswer = Result<CostVerdicts, CostsUnavailable>;
+pub type UpdateReply = Result<UpdateVerdicts, SessionError>;
 /// What somebody is told who asked for entries or a check.
-pub type Answered = Result<Answer, QuestionUnavailable>;
+pub type QueryReply = Result<QueryResult, QueryError>;
 /// What a reader is told.
-pub type ReadAnswer = Result<Reading, SolutionUnavailable>;
+pub type ReadReply = Result<ReadResult, SolutionError>;
 
 /// What a session waits for. One of each at most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Alarm {
+pub enum Timer {
     /// It may not last longer.
-    Limit,
+    Deadline,
     Heartbeat,
-    Idleness,
+    IdleCheck,
     /// Nobody has come to listen.
     Linger,
     /// The store may be back.
@@ -163,7 +163,7 @@ pub enum Alarm {
 
 /// A listener that came late.
 #[derive(Debug)]
-pub struct Newcomer {
+pub struct LateJoiner {
     pub subscription: SubscriptionId,
     pub include_solution: bool,
     /// What it has missed for good.
@@ -172,12 +172,12 @@ pub struct Newcomer {
 
 /// States that were announced, to be looked at for drift.
 #[derive(Debug)]
-pub struct Observed {
+pub struct ResidualSamples {
     pub states: Vec<Observation>,
     /// Whether a norm that grows means drift.
-    pub judged_by_trend: bool,
+    pub growth_means_divergence: bool,
     /// How far the residual kept was off, in parts of what it should be.
-    pub gap: f64,
+    pub residual_gap: f64,
     /// Whether what came before says nothing of the method in force.
     pub is_new_run: bool,
 }

@@ -8,16 +8,16 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
-use weir_solver::advanced::{Replica, SetUpJob};
+use weir_solver::advanced::{Replica, SetupJob};
 use weir_solver::{Accuracy, CancelToken, Solver, Update};
 
 use crate::ids::{FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
-use crate::policy::access::{Right, Tenant};
+use crate::policy::access::{Permission, Tenant};
 use crate::policy::admission::Overload;
-use crate::policy::correcting::Drift;
+use crate::policy::correction::Drift;
 use crate::policy::durability::Persistence;
 use crate::policy::epochs::{EpochHistory, VersionError};
-use crate::policy::idempotence::AcceptedUpdates;
+use crate::policy::idempotency::IdempotencyTable;
 use crate::policy::reports::Reports;
 use crate::policy::residuals::{Observation, ResidualHistory};
 use crate::protocol::certification::{CertificateRequest, Certification, SwarmConsensus};
@@ -28,13 +28,13 @@ use crate::protocol::status::SessionStatus;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
-use crate::runtime::event::SubscriberLeft;
+use crate::runtime::event::LeaveReason;
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::moment::Moment;
-use crate::runtime::storage::{NodeAddress, StorageFault};
-use crate::session::question::{EntriesQuestion, EntriesState, MatrixState, ProbedState, Sample};
+use crate::runtime::storage::{NodeAddress, StorageError};
+use crate::session::query::{EntriesQuery, EntriesResult, MatrixSnapshot, ProbeResult, RowSample};
 use crate::session::solve::{
-    CostVerdict, FinishedSetUp, Quantum, QuantumReport, Solve, SourcedDelta, WorkerFailure,
+    FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, UpdateVerdict, WorkerFailure,
 };
 use crate::stream::frame_channel::FrameSender;
 
@@ -42,18 +42,18 @@ use crate::stream::frame_channel::FrameSender;
 
 /// A session that was kept and goes on. Its engine begins with the system as it was kept.
 #[derive(Debug)]
-pub struct Restored {
+pub struct RestoredState {
     pub session: SessionId,
     pub tenant: Tenant,
     /// The number of its life, the first restored one being 1.
-    pub life: u64,
+    pub epoch: u64,
     /// The version of its system, as it was counted before.
     pub durable_version: SystemVersion,
     pub epochs: EpochHistory,
-    pub accepted: AcceptedUpdates,
+    pub accepted: IdempotencyTable,
     pub reports: Reports,
     /// Its last frame, where it was closed in order: then nobody has missed any.
-    pub closed_with: Option<FrameSequence>,
+    pub final_sequence: Option<FrameSequence>,
     pub opened_at: Timestamp,
     /// How long ago that was.
     pub age: Duration,
@@ -62,7 +62,7 @@ pub struct Restored {
 
 /// Why a session was not started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum OpenRefused {
+pub enum OpenError {
     #[error(transparent)]
     Overloaded(#[from] Overload),
     #[error("the node is shutting down")]
@@ -81,21 +81,21 @@ pub struct SessionHandle {
     pub subscribe: Recipient<Subscribe>,
     pub status: Recipient<GetSessionStatus>,
     pub solution: Recipient<ReadSolution>,
-    pub costs: Recipient<ApplyCosts>,
-    pub entries: Recipient<AskEntries>,
+    pub updates: Recipient<ApplyUpdates>,
+    pub entries: Recipient<QueryEntries>,
     pub probes: Recipient<ProbeRows>,
-    pub matrix: Recipient<AskMatrix>,
-    pub certificate: Recipient<AskCertificate>,
+    pub matrix: Recipient<QueryMatrix>,
+    pub certificate: Recipient<RequestCertificate>,
     pub residuals: Recipient<GetResiduals>,
-    pub forget_residuals: Recipient<ForgetResiduals>,
+    pub clear_residuals: Recipient<ClearResiduals>,
     /// n.
     pub unknowns: usize,
     pub stop: Recipient<StopSession>,
-    pub park: Recipient<Park>,
+    pub evict: Recipient<Evict>,
     /// None if it follows no feed.
     pub feeds: Option<watch::Receiver<FeedProgress>>,
     /// It leaves for the store without being told to. Set before anybody hears of it: the directory knows more.
-    pub has_left: Arc<AtomicBool>,
+    pub has_departed: Arc<AtomicBool>,
 }
 
 /// SessionDirectory → the factory that `node` gave it: what a new session is made of.
@@ -105,11 +105,11 @@ pub struct SessionSeed {
     pub solver: Box<Solver>,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
-    pub listener: Option<FrameSender>,
-    pub restored: Option<Box<Restored>>,
+    pub subscriber: Option<FrameSender>,
+    pub restored: Option<Box<RestoredState>>,
     pub checkpoint: Option<Box<Checkpoint>>,
     /// What this node leaves to its factors and preconditioners. It holds for this life only.
-    pub solver_bytes_max: u64,
+    pub max_solver_bytes: u64,
 }
 
 impl SessionSeed {
@@ -125,7 +125,7 @@ impl SessionSeed {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Subscribe {
-    pub listener: FrameSender,
+    pub subscriber: FrameSender,
     pub include_solution: bool,
     /// The first frame that it has not had, where it had some before.
     pub from: Option<FrameSequence>,
@@ -138,22 +138,22 @@ pub struct GetSessionStatus;
 
 /// Node → Session: what it has come to. A short quantum that is out is waited for.
 #[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<Reading, SolutionUnavailable>")]
+#[rtype(result = "Result<ReadResult, SolutionError>")]
 pub struct ReadSolution {
     /// The version to wait for; `None` reads the present state. The answer comes when `x` solves this version or a
     /// later one, when the session ends, or when the version is there and cannot be solved before the next change.
-    pub solves: Option<SystemVersion>,
+    pub min_version: Option<SystemVersion>,
 }
 
 /// What a session has come to.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Reading {
+pub struct ReadResult {
     pub status: SessionStatus,
     /// `None` while the solve is away in a long set-up, and where a session has ended without a state.
     pub state: Option<SolutionState>,
 }
 
-impl Reading {
+impl ReadResult {
     /// Whether its `x` solves this version of the system or a later one; without a version the present one.
     pub fn solves(&self, version: Option<SystemVersion>) -> bool {
         let version = version.unwrap_or(self.status.system_version);
@@ -176,14 +176,14 @@ pub struct SolutionState {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum SolutionUnavailable {
+pub enum SolutionError {
     #[error("the session has no state that can be read, or is in a long set-up")]
     NoState,
     #[error("{waiting} readers already wait for this session's state")]
     TooManyReaders { waiting: usize },
     /// To be asked again when it has come back from there.
     #[error("the session is on its way to the store")]
-    Parked,
+    Evicted,
 }
 
 /// Node → Session: work these changes in, in order, each of them as a whole or not at all. Answered when
@@ -191,35 +191,35 @@ pub enum SolutionUnavailable {
 /// backpressure. The answer goes over a channel of its own: as the result of the message it would take a task.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct ApplyCosts {
-    pub changes: Vec<SourcedDelta>,
-    pub answer: oneshot::Sender<Result<CostVerdicts, CostsUnavailable>>,
+pub struct ApplyUpdates {
+    pub updates: Vec<SourcedUpdate>,
+    pub reply_to: oneshot::Sender<Result<UpdateVerdicts, SessionError>>,
 }
 
-impl ApplyCosts {
+impl ApplyUpdates {
     /// Has a session work these changes in.
     ///
     /// # Errors
     /// It takes none, or not that many at a time; none was applied then.
     pub async fn send(
-        changes: Vec<SourcedDelta>,
+        updates: Vec<SourcedUpdate>,
         session: &Recipient<Self>,
-    ) -> Result<CostVerdicts, CostsUnavailable> {
-        let (answer, answered) = oneshot::channel();
+    ) -> Result<UpdateVerdicts, SessionError> {
+        let (reply_to, reply) = oneshot::channel();
         // Whoever sends waits for the answer, and what is not waited for any more is passed over.
-        session.do_send(Self { changes, answer });
-        answered.await.unwrap_or(Err(CostsUnavailable::Stopped))
+        session.do_send(Self { updates, reply_to });
+        reply.await.unwrap_or(Err(SessionError::Stopped))
     }
 }
 
-/// Follower → Session: the next steps of a feed. Answered as [`ApplyCosts`] is; the follower waits for that.
+/// Follower → Session: the next steps of a feed. Answered as [`ApplyUpdates`] is; the follower waits for that.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ApplyFeed {
     /// The index of the feed among those of the session.
     pub cursor: usize,
     pub steps: Vec<FeedStep>,
-    pub answer: oneshot::Sender<Result<CostVerdicts, CostsUnavailable>>,
+    pub reply_to: oneshot::Sender<Result<UpdateVerdicts, SessionError>>,
 }
 
 /// From one position of a feed to the next.
@@ -228,7 +228,7 @@ pub struct FeedStep {
     pub previous: FeedPosition,
     pub position: FeedPosition,
     /// None where the feed has lost something, or its entry is damaged.
-    pub update: Option<SourcedDelta>,
+    pub update: Option<SourcedUpdate>,
 }
 
 /// Follower → Node: up to where a session has decided on the updates of its feeds.
@@ -236,43 +236,43 @@ pub struct FeedStep {
 pub struct FeedProgress {
     pub positions: Vec<(FeedId, FeedPosition)>,
     /// Why the session takes no more.
-    pub stopped: Option<CostsUnavailable>,
+    pub stopped: Option<SessionError>,
 }
 
 /// What became of changes, in their order.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct CostVerdicts {
-    pub verdicts: Vec<CostVerdict>,
+pub struct UpdateVerdicts {
+    pub verdicts: Vec<UpdateVerdict>,
     /// Whether those that were accepted would outlast the process; none where nothing is kept.
-    pub standing: Option<Persistence>,
+    pub persistence: Option<Persistence>,
 }
 
 /// Node → Session: some entries of the solution of the system as it is then, changes that were sent before
 /// included. Answered by the next quantum that begins after those changes.
 #[derive(Debug, Message)]
-#[rtype(result = "Result<EntriesState, QuestionUnavailable>")]
-pub struct AskEntries(pub EntriesQuestion);
+#[rtype(result = "Result<EntriesResult, QueryError>")]
+pub struct QueryEntries(pub EntriesQuery);
 
 /// Verifier → Session: look at these rows afresh and judge the state by them, changes that were sent before
 /// included. Answered by the next quantum that begins after those changes.
 #[derive(Debug, Message)]
-#[rtype(result = "Result<ProbedState, QuestionUnavailable>")]
-pub struct ProbeRows(pub Sample);
+#[rtype(result = "Result<ProbeResult, QueryError>")]
+pub struct ProbeRows(pub RowSample);
 
 /// Node → Session: a copy of `A`, changes that were sent before included. Answered by the next quantum that begins after
 /// those changes.
 #[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<MatrixState, QuestionUnavailable>")]
-pub struct AskMatrix;
+#[rtype(result = "Result<MatrixSnapshot, QueryError>")]
+pub struct QueryMatrix;
 
 /// Node → Verifier: check a session's state. Rows are drawn unless they are named; where what they show asks
 /// for it, all of them are looked at.
 #[derive(Message)]
-#[rtype(result = "Result<Verification, QuestionUnavailable>")]
+#[rtype(result = "Result<Verification, QueryError>")]
 pub struct Verify {
     pub probes: Recipient<ProbeRows>,
     pub unknowns: usize,
-    pub asked: Challenge,
+    pub challenge: Challenge,
 }
 
 /// How a state is to be checked.
@@ -291,24 +291,24 @@ pub enum Challenge {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verification {
     pub probe_id: ProbeId,
-    pub state: ProbedState,
+    pub state: ProbeResult,
     /// Whether the state was judged by all of its rows.
-    pub looked_at_all: bool,
+    pub is_exhaustive: bool,
     /// It was because rows that were drawn or named asked for it.
     pub escalated: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum QuestionUnavailable {
+pub enum QueryError {
     /// It takes no changes either.
     #[error(transparent)]
-    Session(#[from] CostsUnavailable),
+    Session(#[from] SessionError),
     #[error("the session has {unknowns} unknowns")]
     OutOfRange { unknowns: usize },
     #[error("{waiting} questions already wait for this session")]
     TooManyWaiting { waiting: usize },
     #[error("the session is in a long set-up")]
-    InSetUp,
+    InSetup,
     #[error(
         "the session was not opened with `swarm_enabled`, or its server has no list of validators"
     )]
@@ -318,11 +318,11 @@ pub enum QuestionUnavailable {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum CostsUnavailable {
+pub enum SessionError {
     #[error("there is no session {0}")]
     UnknownSession(SessionId),
     #[error("the caller may not `{0}`")]
-    Forbidden(Right),
+    Forbidden(Permission),
     #[error("the session was not opened with `live`")]
     NotLive,
     #[error("the session has ended")]
@@ -331,16 +331,16 @@ pub enum CostsUnavailable {
     Draining,
     /// To be asked again when it has come back from there.
     #[error("the session is on its way to the store")]
-    Parked,
+    Evicted,
     #[error(transparent)]
-    Refused(#[from] OpenRefused),
+    Rejected(#[from] OpenError),
     #[error("the store in which the session is does not answer")]
-    StoreSilent,
+    StoreUnavailable,
     /// The store has failed, and another node may go on with the session without them.
     #[error("the store does not answer, so nobody knows yet whether these changes count")]
-    Unsettled,
+    InDoubt,
     #[error("session {0} is at the node {1}")]
-    Elsewhere(SessionId, NodeAddress),
+    OwnedElsewhere(SessionId, NodeAddress),
     #[error("the node {0} may have the session, and cannot be reached from this one")]
     Unreachable(NodeAddress),
     #[error("what is kept of session {0} cannot be gone on with")]
@@ -351,8 +351,8 @@ pub enum CostsUnavailable {
     LeaseExpired,
     #[error(transparent)]
     Version(#[from] VersionError),
-    #[error("{pending} edits already wait for this session, at most {pending_max} may")]
-    TooManyPending { pending: usize, pending_max: usize },
+    #[error("{pending} edits already wait for this session, at most {max_pending} may")]
+    TooManyPending { pending: usize, max_pending: usize },
     #[error("the node has stopped")]
     Stopped,
 }
@@ -372,27 +372,27 @@ pub struct StopSession(pub EndReason);
 /// longer so. A session that was to be parked declines by the latter.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct SessionRests {
+pub struct SessionIdleChanged {
     pub session: SessionId,
     pub is_idle: bool,
 }
 
 /// SessionDirectory → Session: leave for the store, if you still rest. Answered by [`SessionEnded`] or
-/// [`SessionRests`].
+/// [`SessionIdleChanged`].
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct Park;
+pub struct Evict;
 
 /// What is known of a session that is in the store alone.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ParkedSession {
+pub struct EvictedSession {
     pub status: SessionStatus,
     /// How long it may still be asked for.
     pub expires_after: Duration,
 }
 
 /// Session → SessionDirectory: it has ended; its solution can be read until it is removed. While its
-/// solve is still out, the memory of that counts; [`SessionGrew`] follows when it is back.
+/// solve is still out, the memory of that counts; [`SessionMemoryChanged`] follows when it is back.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct SessionEnded {
@@ -401,7 +401,7 @@ pub struct SessionEnded {
     /// Whether nothing of it is out any more.
     pub is_released: bool,
     /// It has ended here to go on from the store.
-    pub parked: Option<Box<ParkedSession>>,
+    pub evicted: Option<Box<EvictedSession>>,
     /// Another node goes on with it.
     pub has_moved: bool,
 }
@@ -410,7 +410,7 @@ pub struct SessionEnded {
 /// step begins. An ended session says it once, when what was out is back.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct SessionGrew {
+pub struct SessionMemoryChanged {
     pub session: SessionId,
     pub memory_bytes: u64,
 }
@@ -418,48 +418,48 @@ pub struct SessionGrew {
 // ---- keeping sessions -------------------------------------------------------------------------
 
 /// Session → SessionStore: keep this beside what was kept before, or in its place. Answered by
-/// [`KeepDone`].
+/// [`PersistDone`].
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Keep {
+pub struct Persist {
     pub session: SessionId,
-    pub what: Kept,
+    pub record: StoreWrite,
     /// Counts what the session has sent.
     pub ticket: u64,
-    pub reply_to: Recipient<KeepDone>,
+    pub reply_to: Recipient<PersistDone>,
 }
 
 /// What is to be kept.
-pub enum Kept {
+pub enum StoreWrite {
     /// In the place of all before it.
-    Session(Box<SessionRecord>),
+    Checkpoint(Box<SessionRecord>),
     /// With all cursors after them, if one has moved.
     Updates(Vec<UpdateRecord>, Vec<FeedCursor>),
     /// That the session has ended with its node, in order, with this frame.
-    Closing(FrameSequence),
+    Close(FrameSequence),
 }
 
 /// SessionStore → Session: what became of everything up to this ticket that was not answered yet.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
-pub struct KeepDone {
+pub struct PersistDone {
     pub ticket: u64,
-    pub kept: Result<(), StorageFault>,
+    pub result: Result<(), StorageError>,
 }
 
 /// Session → SessionStore: it has ended, and nothing of it need be kept.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct ForgetKept(pub SessionId);
+pub struct DeleteStored(pub SessionId);
 
 // ---- certificates -----------------------------------------------------------------------------
 
 /// Node → Session → ConsensusCoordinator, behind all updates that were acknowledged before.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct AskCertificate {
+pub struct RequestCertificate {
     pub request: CertificateRequest,
-    pub answer: oneshot::Sender<Result<Certification, QuestionUnavailable>>,
+    pub reply_to: oneshot::Sender<Result<Certification, QueryError>>,
     /// Resolves when the caller stops waiting and drops the other end.
     pub cancelled: oneshot::Receiver<()>,
 }
@@ -475,9 +475,9 @@ pub enum ToCoordinator {
     /// An `x` that solves the present version.
     Settled(Arc<Vec<f64>>),
     /// The session counts as read while the token is held.
-    Asked(AskCertificate, Arc<()>),
+    Request(RequestCertificate, Arc<()>),
     /// With what those are told who still want something.
-    Ended(CostsUnavailable),
+    Ended(SessionError),
 }
 
 /// ConsensusCoordinator → Session.
@@ -489,7 +489,7 @@ pub enum FromCoordinator {
     /// The same, but not before the solve has worked again.
     WantsNextState,
     /// Witnesses would sign the state under a later version. A busy session ignores this until the next ballot.
-    WantsNewLife,
+    WantsNewEpoch,
     Decided(SwarmConsensus),
 }
 
@@ -502,18 +502,18 @@ pub struct Observe {
     pub session: SessionId,
     pub states: Vec<Observation>,
     /// Whether a norm that grows means drift.
-    pub judged_by_trend: bool,
+    pub growth_means_divergence: bool,
     /// In parts of what it should be.
-    pub gap: f64,
+    pub residual_gap: f64,
     /// Whether what came before says nothing of the method in force.
     pub is_new_run: bool,
-    pub reply_to: Recipient<DriftFound>,
+    pub reply_to: Recipient<DriftDetected>,
 }
 
 /// DriftDetector → Session: it drifts.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct DriftFound(pub Drift);
+pub struct DriftDetected(pub Drift);
 
 /// Node → DriftDetector: how the norm of a session has gone; empty for one that is not known.
 #[derive(Debug, Clone, Copy, Message)]
@@ -523,7 +523,7 @@ pub struct GetResiduals(pub SessionId);
 /// SessionDirectory → DriftDetector: a session is no more.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct ForgetResiduals(pub SessionId);
+pub struct ClearResiduals(pub SessionId);
 
 // ---- solving ----------------------------------------------------------------------------------
 
@@ -539,28 +539,28 @@ pub struct RunQuantum {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct QuantumDone {
-    pub returned: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
+    pub result: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
 }
 
 /// Session → WorkQueue → SolverWorker: make this set-up of a live session, whose solve stays at home and
 /// goes on. Always of the heavy lane.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct RunSetUp {
+pub struct RunSetup {
     pub session: SessionId,
-    pub job: Box<SetUpJob>,
-    pub asked_at: Moment,
+    pub job: Box<SetupJob>,
+    pub requested_at: Moment,
     /// Set by the session when it has ended: what was not begun yet need not be.
-    pub unwanted: CancelToken,
-    pub reply_to: Recipient<SetUpDone>,
+    pub cancel: CancelToken,
+    pub reply_to: Recipient<SetupDone>,
 }
 
 /// SolverWorker → Session: what came of a set-up; nothing of it is out any more.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct SetUpDone {
+pub struct SetupDone {
     /// None where nobody wanted it any more.
-    pub finished: Option<FinishedSetUp>,
+    pub finished: Option<FinishedSetup>,
 }
 
 // ---- listening --------------------------------------------------------------------------------
@@ -568,7 +568,7 @@ pub struct SetUpDone {
 /// Watch of a listener → Session: this listener needs nothing more.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct ListenerGone {
+pub struct SubscriberGone {
     pub subscription: SubscriptionId,
-    pub cause: SubscriberLeft,
+    pub cause: LeaveReason,
 }

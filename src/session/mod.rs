@@ -3,15 +3,15 @@
 
 pub(crate) mod actor;
 mod effect;
-pub(crate) mod inline_runs;
-mod log;
+pub(crate) mod inline_dispatcher;
 pub mod messages;
-mod mistakes;
-pub mod opening;
-pub mod question;
-pub(crate) mod restoring;
+pub mod prepared;
+pub mod query;
+pub(crate) mod restore;
+mod seeded_bugs;
 pub(crate) mod session_index;
 pub mod solve;
 mod state;
 pub(crate) mod timer;
-pub(crate) mod watching;
+mod update_log;
+pub(crate) mod watchdog;

@@ -21,18 +21,19 @@ impl SessionIndex {
     pub fn get(&self, session: SessionId) -> Option<Arc<SessionHandle>> {
         // Nothing that could panic leaves the map half changed.
         let sessions = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let is_there = |handle: &&Arc<SessionHandle>| !handle.has_left.load(Ordering::Relaxed);
-        sessions.get(&session).filter(is_there).cloned()
+        let is_resident =
+            |handle: &&Arc<SessionHandle>| !handle.has_departed.load(Ordering::Relaxed);
+        sessions.get(&session).filter(is_resident).cloned()
     }
 
     /// Has a session reached over `handle`, or not at all.
     pub fn set(&self, session: SessionId, handle: Option<Arc<SessionHandle>>) {
         let mut sessions = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        let former = match handle {
+        let previous = match handle {
             Some(handle) => sessions.insert(session, handle),
             None => sessions.remove(&session),
         };
         drop(sessions);
-        drop(former);
+        drop(previous);
     }
 }

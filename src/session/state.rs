@@ -1,23 +1,23 @@
-//! What a session does. [`State::on`] takes an input and gives effects, which the actor carries out in their order.
+//! What a session does. [`State::handle`] takes an input and gives effects, which the actor carries out in their order.
 //! It knows no clock, no actor and no I/O: each input comes with its moment.
 //!
-//! The life of a session is [`Life`]: its solve is here, or with a worker, or it has ended. The life of a change is told
+//! The life of a session is [`Lifecycle`]: its solve is here, or with a worker, or it has ended. The life of a change is told
 //! in `log`.
 
-mod certifying;
-mod changes;
-mod checks;
+mod certification;
 mod corrections;
-mod ending;
+mod eviction;
 mod feeds;
 mod frames;
-mod life;
-mod listeners;
-mod parking;
-mod questions;
-mod reading;
-mod set_up;
+mod lifecycle;
+mod queries;
+mod reads;
+mod setup;
+mod subscribers;
 mod summary;
+mod termination;
+mod updates;
+mod verification;
 
 use std::time::Duration;
 
@@ -28,10 +28,10 @@ use weir_solver::advanced::{Outcome, SolverExt};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::Tenant;
-use crate::policy::convergence::Convergence;
-use crate::policy::durability::{self, AtWork, Durability};
+use crate::policy::convergence::ConvergenceTracker;
+use crate::policy::durability::{self, Durability, StoreActivity};
 use crate::policy::epochs::EpochHistory;
-use crate::policy::scheduling::{Demand, INLINE_QUANTUM, Lane, RunLength};
+use crate::policy::scheduling::{INLINE_QUANTUM, Lane, RunCostEstimator, Workload};
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::protocol::record::Checkpoint;
 use crate::protocol::stream_options::StreamOptions;
@@ -40,26 +40,26 @@ use crate::protocol::warning::Warning;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
-use crate::session::effect::{Alarm, Effect, Input, Newcomer};
-use crate::session::log::Log;
-use crate::session::messages::{Restored, SessionSeed, Subscribe};
+use crate::session::effect::{Effect, Input, LateJoiner, Timer};
+use crate::session::messages::{RestoredState, SessionSeed, Subscribe};
 use crate::session::solve::{
-    Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedDelta, Stage, WorkerFailure,
+    Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, WorkerFailure,
 };
 use crate::session::state::feeds::PendingFeed;
+use crate::session::update_log::UpdateLog;
 
-use certifying::Certifying;
-use checks::Checks;
+use certification::CertificationState;
 use corrections::Corrections;
-use life::{AwayFor, Life};
-use parking::Parking;
-use questions::PendingQuestions;
-use reading::{PresentState, Reader};
-use set_up::PendingSetUp;
+use eviction::EvictionState;
+use lifecycle::{Lifecycle, WorkerTask};
+use queries::PendingQueries;
+use reads::{PendingRead, XCache};
+use setup::PendingSetup;
 use summary::Summary;
+use verification::VerificationState;
 
 /// Memory that a session may have given back without telling, where that is less than a quarter of it.
-const GIVEN_BACK_UNTOLD_MAX: u64 = 1 << 20;
+const MAX_UNREPORTED_FREED_BYTES: u64 = 1 << 20;
 /// States in a row below the threshold that count as converged.
 const CONSECUTIVE_STATES: u64 = 1;
 
@@ -77,45 +77,45 @@ pub struct State {
     /// How old it was when it was opened here.
     age: Duration,
     ended_after: Option<Duration>,
-    life: Life,
+    lifecycle: Lifecycle,
     effects: Vec<Effect>,
-    told: Told,
+    published: StreamState,
     summary: Summary,
     progress: Progress,
-    convergence: Convergence,
+    convergence: ConvergenceTracker,
     /// What keeps the present system from being solved, as it was told.
-    stuck: Option<String>,
+    stuck_reason: Option<String>,
     /// Since it was opened or has come back from the store.
     has_solved: bool,
     /// The node has no memory for it. It leaves for the store when its solve is back.
-    must_leave: bool,
-    runs: RunLength,
-    set_up: PendingSetUp,
-    log: Log,
+    must_evict: bool,
+    runs: RunCostEstimator,
+    setup: PendingSetup,
+    log: UpdateLog,
     feed: PendingFeed,
-    questions: PendingQuestions,
-    checks: Checks,
-    certifying: Option<Certifying>,
+    queries: PendingQueries,
+    verification: VerificationState,
+    certification: Option<CertificationState>,
     corrections: Corrections,
-    parking: Parking,
-    readers: Vec<Reader>,
-    newcomers: Vec<Newcomer>,
-    present: PresentState,
-    stoppers: Vec<oneshot::Sender<()>>,
+    eviction: EvictionState,
+    readers: Vec<PendingRead>,
+    late_joiners: Vec<LateJoiner>,
+    x_cache: XCache,
+    stop_waiters: Vec<oneshot::Sender<()>>,
     /// A session that was opened for a listener ends when the last one leaves.
     is_attached: bool,
     memory_bytes: u64,
     /// As the directory has it.
-    told_bytes: u64,
+    reported_bytes: u64,
     /// Tells workers that nobody wants what they make any more.
-    unwanted: CancelToken,
-    opening: Option<Box<Opening>>,
+    cancel: CancelToken,
+    init: Option<Box<InitialState>>,
 }
 
 struct Limits {
     heartbeat_interval: Duration,
     quantum: Duration,
-    duration_max: Duration,
+    max_duration: Duration,
     /// How long it stays when its last listener has gone, and when it was restored.
     linger: Duration,
     restart_linger: Duration,
@@ -123,14 +123,14 @@ struct Limits {
 
 /// What its listeners were told.
 #[derive(Debug, Default)]
-struct Told {
+struct StreamState {
     sequence: FrameSequence,
     system_version: SystemVersion,
-    at: Moment,
-    listeners: usize,
+    published_at: Moment,
+    subscribers: usize,
     subscriptions: u64,
     /// One was cut off, and nobody has come since.
-    is_listener_awaited: bool,
+    awaits_reconnect: bool,
     /// The staleness marker of heartbeats.
     outdated_ms: Option<u32>,
 }
@@ -145,32 +145,32 @@ struct Progress {
 }
 
 /// What it begins with.
-struct Opening {
+struct InitialState {
     warnings: Vec<Warning>,
-    listener: Option<Subscribe>,
+    subscriber: Option<Subscribe>,
     /// To be kept as soon as it starts.
     checkpoint: Option<Box<Checkpoint>>,
-    restored: Option<Restored>,
+    restored: Option<RestoredState>,
 }
 
 /// What a session may learn of its surroundings when it opens.
-pub struct Circumstances<'a> {
+pub struct SessionContext<'a> {
     pub now: Moment,
     pub wall: Timestamp,
     pub config: &'a NodeConfig,
     /// How much is kept of a live session; none where nothing is.
     pub durability: Option<Durability>,
-    pub at_work: AtWork,
+    pub store_activity: StoreActivity,
     /// How many certify it; none where it has no coordinator.
     pub validators: Option<usize>,
     /// Draws for its checks.
-    pub draws: ChaCha8Rng,
+    pub rng: ChaCha8Rng,
 }
 
 impl State {
-    pub fn new(seed: SessionSeed, circumstances: Circumstances<'_>) -> Self {
-        let Circumstances { now, wall, config, durability, at_work, validators, draws } =
-            circumstances;
+    pub fn new(seed: SessionSeed, context: SessionContext<'_>) -> Self {
+        let SessionContext { now, wall, config, durability, store_activity, validators, rng } =
+            context;
         let epochs = seed.epochs();
         let SessionSeed {
             session,
@@ -178,40 +178,41 @@ impl State {
             mut solver,
             stream,
             warnings,
-            listener,
+            subscriber,
             restored,
             checkpoint,
-            solver_bytes_max,
+            max_solver_bytes,
         } = seed;
         let durability = durability.filter(|_| stream.live);
-        let log = Log::new(durability, at_work, solver.options().clone());
-        let log = if restored.is_some() { log.came_from_store() } else { log };
+        let log = UpdateLog::new(durability, store_activity, solver.options().clone());
+        let log = if restored.is_some() { log.restored() } else { log };
         // After the log has the options: the next node may have more room.
-        solver.limit_memory(solver_bytes_max);
-        let summary = Summary::of(&solver);
+        solver.limit_memory(max_solver_bytes);
+        let summary = Summary::new(&solver);
         let mut solver = *solver;
-        let unwanted = CancelToken::new();
-        solver.set_cancel_token(unwanted.clone());
+        let cancel = CancelToken::new();
+        solver.set_cancel_token(cancel.clone());
         let solve = Solve::new(solver, stream.max_x_partial_entries, stream.update_every);
-        let mut solve = if stream.verification_enabled { solve.checked() } else { solve };
+        let mut solve = if stream.verification_enabled { solve.with_verification() } else { solve };
         let (age, is_attached, opened_at) = match &restored {
             Some(restored) => (restored.age, restored.is_attached, restored.opened_at),
-            None => (Duration::ZERO, listener.is_some(), wall),
+            None => (Duration::ZERO, subscriber.is_some(), wall),
         };
-        let mut told = Told { at: now, ..Told::default() };
+        let mut published = StreamState { published_at: now, ..StreamState::default() };
         let restored = restored.map(|mut restored| {
-            let first = durability::first_number(restored.life);
-            (told.sequence, told.system_version) = (FrameSequence(first), SystemVersion(first));
+            let first = durability::epoch_start(restored.epoch);
+            (published.sequence, published.system_version) =
+                (FrameSequence(first), SystemVersion(first));
             let accepted = std::mem::take(&mut restored.accepted);
-            solve.begin_from_version(
+            solve.start_at_version(
                 SystemVersion(first),
                 accepted,
                 std::mem::take(&mut restored.reports),
             );
             *restored
         });
-        let listener = listener.map(|listener| Subscribe {
-            listener,
+        let subscriber = subscriber.map(|subscriber| Subscribe {
+            subscriber,
             include_solution: stream.include_solution,
             from: None,
         });
@@ -222,7 +223,7 @@ impl State {
             limits: Limits {
                 heartbeat_interval: config.heartbeat_interval,
                 quantum: config.quantum,
-                duration_max: config.session_duration_max,
+                max_duration: config.max_session_duration,
                 linger: stream.linger.unwrap_or_default(),
                 restart_linger: config.linger,
             },
@@ -232,221 +233,235 @@ impl State {
             age,
             ended_after: None,
             effects: vec![],
-            told,
-            convergence: Convergence::new(summary.residual_threshold),
+            published,
+            convergence: ConvergenceTracker::new(summary.residual_threshold),
             summary,
             progress: Progress::default(),
-            stuck: None,
+            stuck_reason: None,
             has_solved: false,
-            must_leave: false,
-            runs: RunLength::default(),
-            set_up: PendingSetUp::None,
+            must_evict: false,
+            runs: RunCostEstimator::default(),
+            setup: PendingSetup::None,
             log,
             feed: PendingFeed::default(),
-            questions: PendingQuestions::default(),
-            checks: Checks::of(&stream, draws),
-            certifying: validators.map(Certifying::by),
+            queries: PendingQueries::default(),
+            verification: VerificationState::new(&stream, rng),
+            certification: validators.map(CertificationState::new),
             corrections: Corrections::default(),
-            parking: Parking::new(now, config),
+            eviction: EvictionState::new(now, config),
             readers: vec![],
-            newcomers: vec![],
-            present: PresentState::default(),
-            stoppers: vec![],
+            late_joiners: vec![],
+            x_cache: XCache::default(),
+            stop_waiters: vec![],
             is_attached,
             memory_bytes: solve.memory_bytes(),
-            told_bytes: solve.memory_bytes(),
-            life: Life::Home(Box::new(solve)),
-            unwanted,
+            reported_bytes: solve.memory_bytes(),
+            lifecycle: Lifecycle::Local(Box::new(solve)),
+            cancel,
             stream,
-            opening: Some(Box::new(Opening { warnings, listener, checkpoint, restored })),
+            init: Some(Box::new(InitialState { warnings, subscriber, checkpoint, restored })),
         }
     }
 
     /// What is to be done about an input, in this order.
-    pub fn on(&mut self, input: Input, now: Moment) -> Vec<Effect> {
+    pub fn handle(&mut self, input: Input, now: Moment) -> Vec<Effect> {
         self.now = now;
         match input {
             Input::Started => self.start(),
-            Input::Changes { changes, sender } => self.take_changes(changes, sender),
-            Input::Feed(apply) => self.take_feed(apply),
-            Input::Question { question, asker } => self.take_question(question, asker),
-            Input::Read { solves, reader } => self.take_reader(solves, reader),
-            Input::QuantumDone(returned) => self.take_quantum(returned),
-            Input::QuantumTold { outcome, ends, took } => self.go_on_after(outcome, ends, took),
-            Input::SetUpDone(finished) => self.take_set_up(finished),
-            Input::KeepDone { ticket, kept } => self.take_kept(ticket, kept),
-            Input::Checked(verification) => self.take_check(verification),
-            Input::DriftFound(drift) => self.take_drift(drift),
-            Input::Subscribe(subscribe) => self.join(subscribe, true),
-            Input::Joined(newcomer) => self.take_newcomer(newcomer),
-            Input::ListenerGone(subscription, cause) => self.part(subscription, cause),
-            Input::Stop { reason, stopper } => self.stop(reason, stopper),
-            Input::Certificate(asked) => self.ask_coordinator(asked),
-            Input::Coordinator(news) => self.hear_coordinator(news),
+            Input::Updates { updates, reply_to } => self.on_updates(updates, reply_to),
+            Input::Feed(request) => self.on_feed(request),
+            Input::Query { query, reply_to } => self.on_query(query, reply_to),
+            Input::Read { min_version, reply_to } => self.on_read(min_version, reply_to),
+            Input::QuantumDone(result) => self.on_quantum_done(result),
+            Input::QuantumPublished { outcome, end_reason, elapsed } => {
+                self.on_quantum_published(outcome, end_reason, elapsed)
+            }
+            Input::SetupDone(finished) => self.on_setup_done(finished),
+            Input::PersistDone { ticket, result } => self.on_persist_done(ticket, result),
+            Input::Verified(verification) => self.on_verified(verification),
+            Input::DriftDetected(drift) => self.on_drift(drift),
+            Input::Subscribe(subscribe) => self.on_subscribe(subscribe, true),
+            Input::LateJoin(joiner) => self.on_late_join(joiner),
+            Input::SubscriberGone(subscription, cause) => {
+                self.on_subscriber_gone(subscription, cause)
+            }
+            Input::Stop { reason, reply_to } => self.on_stop(reason, reply_to),
+            Input::Certificate(request) => self.on_certificate_request(request),
+            Input::Coordinator(message) => self.on_coordinator_message(message),
             Input::Outdated(outdated_ms) => self.mark_outdated(outdated_ms),
-            Input::Park => self.park(),
-            Input::Elapsed(Alarm::Limit) => self.end_soon(self.duration_limit().1),
-            Input::Elapsed(Alarm::Heartbeat) => self.beat(),
-            Input::Elapsed(Alarm::Idleness) => self.judge_idleness(),
-            Input::Elapsed(Alarm::Linger) => self.end_soon(EndReason::SubscriberDisconnected),
-            Input::Elapsed(Alarm::StoreRetry) => self.retry_store(),
+            Input::Evict => self.on_evict(),
+            Input::TimerFired(Timer::Deadline) => self.request_end(self.duration_limit().1),
+            Input::TimerFired(Timer::Heartbeat) => self.on_heartbeat_timer(),
+            Input::TimerFired(Timer::IdleCheck) => self.on_idle_check(),
+            Input::TimerFired(Timer::Linger) => self.request_end(EndReason::SubscriberDisconnected),
+            Input::TimerFired(Timer::StoreRetry) => self.retry_store(),
         }
         std::mem::take(&mut self.effects)
     }
 
     fn start(&mut self) {
-        let Some(opening) = self.opening.take() else { return };
-        let Opening { mut warnings, listener, checkpoint, restored } = *opening;
+        let Some(init) = self.init.take() else { return };
+        let InitialState { mut warnings, subscriber, checkpoint, restored } = *init;
         self.record(Event::SessionOpened {
             session: self.id,
             unknowns: self.summary.unknowns,
             nonzeros: self.summary.nonzeros,
             method: self.summary.method,
         });
-        if let Some(warning) = self.lack_of_validators() {
+        if let Some(warning) = self.missing_validators_warning() {
             self.record(Event::ValidatorsMissing { session: self.id });
             warnings.push(warning);
         }
-        self.announce_opening(warnings);
+        self.publish_opened(warnings);
         if let Some(checkpoint) = checkpoint {
-            self.begin_certifying(&checkpoint);
-            self.keep_session(*checkpoint);
+            self.start_certification(&checkpoint);
+            self.persist_checkpoint(*checkpoint);
         }
         if let Some(restored) = restored {
-            self.announce_restored(&restored);
+            self.publish_restored(&restored);
         }
-        if let Some(first) = listener {
+        if let Some(first) = subscriber {
             // It is there from the opening state on and needs no snapshot.
-            self.join(first, false);
+            self.on_subscribe(first, false);
         }
-        let left = self.duration_limit().0.saturating_sub(self.age);
-        self.effects.push(Effect::Wake(Alarm::Limit, left));
-        self.effects.push(Effect::Wake(Alarm::Heartbeat, self.limits.heartbeat_interval));
-        self.watch_idleness();
+        let remaining = self.duration_limit().0.saturating_sub(self.age);
+        self.effects.push(Effect::SetTimer(Timer::Deadline, remaining));
+        self.effects.push(Effect::SetTimer(Timer::Heartbeat, self.limits.heartbeat_interval));
+        self.schedule_idle_check();
         self.request_quantum();
     }
 
     /// The solve is back: what came of it is told.
-    fn take_quantum(&mut self, returned: Result<(Box<Solve>, QuantumReport), WorkerFailure>) {
+    fn on_quantum_done(&mut self, result: Result<(Box<Solve>, QuantumReport), WorkerFailure>) {
         if self.has_ended() {
-            return self.take_home_after_the_end(returned);
+            return self.on_quantum_done_after_end(result);
         }
-        let ends = match self.life {
-            Life::Ending(reason) => Some(reason),
+        let end_reason = match self.lifecycle {
+            Lifecycle::Ending(reason) => Some(reason),
             _ => None,
         };
-        let (solve, mut report) = match returned {
-            Ok(returned) => returned,
+        let (solve, mut report) = match result {
+            Ok(result) => result,
             Err(failure) => {
-                self.life = Life::Lost;
-                return self.end_with_failure(&failure, ends);
+                self.lifecycle = Lifecycle::Lost;
+                return self.end_with_failure(&failure, end_reason);
             }
         };
-        let (outcome, took) = (report.outcome.take(), report.took);
-        self.take_home(solve, report, ends.is_some());
+        let (outcome, elapsed) = (report.outcome.take(), report.elapsed);
+        self.apply_quantum_report(solve, report, end_reason.is_some());
         // Reading `x` for others may take long, and nobody is to wait for that who waits for what was done.
-        self.effects.push(Effect::Then(Box::new(Input::QuantumTold { outcome, ends, took })));
+        self.effects.push(Effect::Enqueue(Box::new(Input::QuantumPublished {
+            outcome,
+            end_reason,
+            elapsed,
+        })));
     }
 
-    fn go_on_after(&mut self, outcome: Option<Outcome>, ends: Option<EndReason>, took: Duration) {
-        self.serve_newcomers();
-        self.check_if_due(took);
-        match (outcome, ends) {
-            (None | Some(Outcome::Converged { .. }), None) if self.must_leave => {
-                self.leave_for_store()
-            }
+    fn on_quantum_published(
+        &mut self,
+        outcome: Option<Outcome>,
+        end_reason: Option<EndReason>,
+        elapsed: Duration,
+    ) {
+        self.serve_late_joiners();
+        self.verify_if_due(elapsed);
+        match (outcome, end_reason) {
+            (None | Some(Outcome::Converged { .. }), None) if self.must_evict => self.evict_now(),
             (Some(Outcome::Converged { .. }), None) if self.stream.live => {
-                self.announce_solved();
-                self.go_on();
+                self.publish_solved();
+                self.advance();
             }
             // Solved is no end for it: it ends for the reason that it was given meanwhile.
             (Some(Outcome::Converged { .. }), Some(reason)) if self.stream.live => self.end(reason),
             (Some(outcome), _) => self.end_with_outcome(outcome),
             (None, Some(reason)) => self.end(reason),
-            (None, None) => self.go_on(),
+            (None, None) => self.advance(),
         }
     }
 
-    fn take_home(&mut self, mut solve: Box<Solve>, mut report: QuantumReport, is_ending: bool) {
-        if let Some(job) = solve.take_job() {
-            self.send_set_up(job);
+    fn apply_quantum_report(
+        &mut self,
+        mut solve: Box<Solve>,
+        mut report: QuantumReport,
+        is_ending: bool,
+    ) {
+        if let Some(job) = solve.take_setup_job() {
+            self.start_setup(job);
         }
-        self.pass_on(&report.updates);
-        self.keep(&mut report);
-        self.hold(solve.memory_bytes() + self.bytes_beside());
-        self.summary.follow(&solve);
+        self.forward_to_coordinator(&report.updates);
+        self.persist(&mut report);
+        self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
+        self.summary.refresh(&solve);
         self.convergence.set_threshold(self.summary.residual_threshold);
-        self.told.system_version = solve.system_version();
+        self.published.system_version = solve.system_version();
         self.progress.iteration = solve.solver().iteration();
         self.progress.settled_version = solve.settled_version();
-        self.runs.learn(solve.flops() - self.progress.flops, solve.solver().is_settled());
+        self.runs.record(solve.flops() - self.progress.flops, solve.solver().is_settled());
         self.progress.flops = solve.flops();
         // A change that came early has it live before its first solve was over.
         self.has_solved |= solve.solver().is_settled();
-        let judged_by_trend = solve.solver().is_judged_by_trend();
-        self.life = Life::Home(solve);
-        self.observe(&report, judged_by_trend);
-        self.settle_questions(&mut report, is_ending);
-        let mut bodies: Vec<FrameBody> = self.settle_changes(&mut report).into_iter().collect();
+        let growth_means_divergence = solve.solver().growth_means_divergence();
+        self.lifecycle = Lifecycle::Local(solve);
+        self.observe(&report, growth_means_divergence);
+        self.complete_queries(&mut report, is_ending);
+        let mut bodies: Vec<FrameBody> = self.complete_updates(&mut report).into_iter().collect();
         bodies.append(&mut self.feed.errors);
         for report in report.reports {
-            let signal = self.signal_of(&report);
+            let signal = self.convergence_signal(&report);
             let correction = match &report {
                 Report::Switched { switch, iteration, .. } => {
-                    self.body_of_switch(switch, *iteration)
+                    self.switch_correction_frame(switch, *iteration)
                 }
                 _ => None,
             };
-            bodies.extend(self.body_of(report));
+            bodies.extend(self.report_frame(report));
             bodies.extend(correction);
             bodies.extend(signal);
         }
-        self.announce(bodies);
+        self.publish(bodies);
     }
 
     /// Sends the solve to a worker, if it is here, with all that waits for it.
     fn request_quantum(&mut self) {
-        self.present.forget();
-        let Some(solve) = self.life.take_solve() else { return };
+        self.x_cache.invalidate();
+        let Some(solve) = self.lifecycle.take_solve() else { return };
         if !solve.is_retired() {
-            self.hold(
-                solve.memory_bytes() + solve.solver().next_step_bytes() + self.bytes_beside(),
+            self.report_memory(
+                solve.memory_bytes() + solve.solver().next_step_bytes() + self.auxiliary_bytes(),
             );
         }
-        let changes = match solve.solver().should_defer(self.log.waiting_edits()) {
+        let updates = match solve.solver().should_defer(self.log.pending_edits()) {
             true => vec![],
-            false => self.log.send_out(),
+            false => self.log.dispatch(),
         };
-        let questions = self.questions.take(self.log.batches_sent_out());
+        let queries = self.queries.take(self.log.batches_dispatched());
         let correction = self.corrections.take(&solve, self.uptime());
-        let lane = solve.lane().max(solve.lane_of(&questions));
-        let (set_up, mut recording) = (self.set_up.take_back(), self.log.recording());
-        recording.updates |= self.certifying.is_some();
-        let has_more = !questions.is_empty()
-            || set_up.is_some()
-            || correction.is_some()
-            || recording.checkpoint;
+        let lane = solve.lane().max(solve.query_lane(&queries));
+        let (setup, mut recording) = (self.setup.take_finished(), self.log.recording());
+        recording.updates |= self.certification.is_some();
+        let has_more =
+            !queries.is_empty() || setup.is_some() || correction.is_some() || recording.checkpoint;
         let demand = match self.stream.live && !has_more {
-            true => demand_of_changes(&solve, &changes),
-            false => Demand::Other,
+            true => update_demand(&solve, &updates),
+            false => Workload::Other,
         };
         let lane = self.runs.lane(lane, demand);
-        self.life.send_out(match (lane, solve.stage()) {
-            (Lane::Heavy, Stage::Preparing) => AwayFor::SetUp,
+        self.lifecycle.mark_on_worker(match (lane, solve.stage()) {
+            (Lane::Heavy, Stage::Setup) => WorkerTask::Setup,
             (Lane::Heavy, Stage::Iterating) | (Lane::Inline | Lane::Short, _) => {
-                AwayFor::Iterations
+                WorkerTask::Iterations
             }
         });
         // One quantum is out per session, so a queue holds at most one of ours.
-        self.effects.push(Effect::Run(Box::new(Quantum {
+        self.effects.push(Effect::RunQuantum(Box::new(Quantum {
             session: self.id,
             solve,
             input: QuantumInput {
                 now: self.now,
-                changes,
+                updates,
                 aggregation: self.stream.cost_aggregation,
-                questions,
-                set_up,
+                queries,
+                setup,
                 correction,
                 recording,
             },
@@ -455,20 +470,21 @@ impl State {
                 Lane::Inline => self.limits.quantum.min(INLINE_QUANTUM),
                 Lane::Short | Lane::Heavy => self.limits.quantum,
             },
-            waiting_edits: self.log.waiting_edits_for_workers(),
-            asked_at: self.now,
-            unwanted: self.unwanted.clone(),
+            pending_edits: self.log.pending_edits_gauge(),
+            requested_at: self.now,
+            cancel: self.cancel.clone(),
         })));
     }
 
     /// Answers who waits, and asks for the next quantum if there is anything to do.
-    fn go_on(&mut self) {
-        self.answer_readers();
-        self.go_on_certifying();
-        let Life::Home(solve) = &self.life else { return };
-        let is_asked = !self.log.is_empty() || !self.questions.is_empty();
-        let is_due = self.set_up.is_back() || self.corrections.is_due() || self.log.is_due();
-        if solve.wants_work() || is_asked || is_due {
+    fn advance(&mut self) {
+        self.serve_readers();
+        self.advance_certification();
+        let Lifecycle::Local(solve) = &self.lifecycle else { return };
+        let has_requests = !self.log.is_empty() || !self.queries.is_empty();
+        let is_due =
+            self.setup.is_finished() || self.corrections.is_due() || self.log.needs_checkpoint();
+        if solve.has_work() || has_requests || is_due {
             self.request_quantum();
         }
     }
@@ -480,10 +496,10 @@ impl State {
 
     /// How long it may last, and why no longer.
     fn duration_limit(&self) -> (Duration, EndReason) {
-        let duration_max = self.limits.duration_max;
-        match self.stream.time_budget.filter(|&budget| budget <= duration_max) {
+        let max_duration = self.limits.max_duration;
+        match self.stream.time_budget.filter(|&budget| budget <= max_duration) {
             Some(budget) => (budget, EndReason::TimeBudget),
-            None => (duration_max, EndReason::Expired),
+            None => (max_duration, EndReason::Expired),
         }
     }
 
@@ -492,37 +508,37 @@ impl State {
     }
 
     /// Held for the session beside its solve.
-    fn bytes_beside(&self) -> u64 {
-        self.set_up.bytes() + self.log.bytes() + self.coordinator_bytes()
+    fn auxiliary_bytes(&self) -> u64 {
+        self.setup.bytes() + self.log.memory_bytes() + self.coordinator_bytes()
     }
 
     /// Tells the directory what is held from now on, before it is taken and after it was given back. What
     /// little comes and goes with every quantum stays on the books.
-    fn hold(&mut self, memory_bytes: u64) {
+    fn report_memory(&mut self, memory_bytes: u64) {
         self.memory_bytes = memory_bytes;
-        let given_back = self.told_bytes.saturating_sub(memory_bytes);
-        let is_little = given_back <= (self.told_bytes / 4).min(GIVEN_BACK_UNTOLD_MAX);
-        if memory_bytes > self.told_bytes || !is_little {
-            self.told_bytes = memory_bytes;
-            self.effects.push(Effect::Grew(memory_bytes));
+        let freed = self.reported_bytes.saturating_sub(memory_bytes);
+        let is_negligible = freed <= (self.reported_bytes / 4).min(MAX_UNREPORTED_FREED_BYTES);
+        if memory_bytes > self.reported_bytes || !is_negligible {
+            self.reported_bytes = memory_bytes;
+            self.effects.push(Effect::MemoryChanged(memory_bytes));
         }
     }
 
     /// The same for a solve that is here.
-    fn hold_what_is_home(&mut self) {
-        if let Life::Home(solve) = &self.life {
-            self.hold(solve.memory_bytes() + self.bytes_beside());
+    fn refresh_memory(&mut self) {
+        if let Lifecycle::Local(solve) = &self.lifecycle {
+            self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
         }
     }
 
-    fn announce(&mut self, bodies: Vec<FrameBody>) {
+    fn publish(&mut self, bodies: Vec<FrameBody>) {
         if bodies.is_empty() {
             return;
         }
-        self.told.sequence = FrameSequence(self.told.sequence.0 + bodies.len() as u64);
-        self.told.at = self.now;
-        let system_version = self.told.system_version;
-        self.effects.push(Effect::Announce { system_version, bodies });
+        self.published.sequence = FrameSequence(self.published.sequence.0 + bodies.len() as u64);
+        self.published.published_at = self.now;
+        let system_version = self.published.system_version;
+        self.effects.push(Effect::Publish { system_version, bodies });
     }
 
     fn record(&mut self, event: Event) {
@@ -531,15 +547,15 @@ impl State {
 }
 
 /// What a quantum has to do that brings changes alone.
-fn demand_of_changes(solve: &Solve, changes: &[SourcedDelta]) -> Demand {
+fn update_demand(solve: &Solve, updates: &[SourcedUpdate]) -> Workload {
     // A withdrawal does not show how many entries it changes.
-    let withdraws = |change: &SourcedDelta| change.report.as_ref().is_some_and(|it| it.withdraws);
-    if solve.wants_work() || changes.iter().any(withdraws) {
-        return Demand::Other;
+    let withdraws = |update: &SourcedUpdate| update.report.as_ref().is_some_and(|it| it.withdraws);
+    if solve.has_work() || updates.iter().any(withdraws) {
+        return Workload::Other;
     }
     let (order, nonzeros) = (solve.solver().order(), solve.solver().nonzeros());
-    let edits: usize = changes.iter().map(SourcedDelta::edits).sum();
-    Demand::Changes { entries: (order + nonzeros) as u64, edits: edits as u64 }
+    let edits: usize = updates.iter().map(SourcedUpdate::edits).sum();
+    Workload::Updates { entries: (order + nonzeros) as u64, edits: edits as u64 }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ pub fn run_later<A: Actor<Context = Context<A>>>(
     ctx: &mut Context<A>,
     clock: &Clock,
     delay: Duration,
-    then: impl FnOnce(&mut A, &mut Context<A>) + 'static,
+    callback: impl FnOnce(&mut A, &mut Context<A>) + 'static,
 ) -> SpawnHandle {
-    ctx.spawn(wrap_future::<_, A>(clock.sleep(delay)).map(|(), actor, ctx| then(actor, ctx)))
+    ctx.spawn(wrap_future::<_, A>(clock.sleep(delay)).map(|(), actor, ctx| callback(actor, ctx)))
 }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::policy::cost_merge::CostAggregation;
-use crate::policy::reports::AGENTS_MAX;
+use crate::policy::reports::MAX_AGENTS;
 use crate::simulation::duration::ScenarioDuration;
 
 /// Agents that report the first three entries of `b`, one agent at a time.
@@ -24,12 +24,12 @@ pub struct AgentsPlan {
 
 impl AgentsPlan {
     /// What it must have and has not.
-    pub(super) fn lack(&self) -> Option<&'static str> {
+    pub(super) fn unmet_requirement(&self) -> Option<&'static str> {
         match () {
             () if self.honest == 0 || self.rounds == 0 => {
                 Some("at least one honest agent and one round")
             }
-            () if usize::from(self.honest.saturating_add(self.byzantine)) > AGENTS_MAX => {
+            () if usize::from(self.honest.saturating_add(self.byzantine)) > MAX_AGENTS => {
                 Some("at most 64 members")
             }
             () if self.aggregation().is_none() => Some("an `aggregation` such as `median`"),

@@ -1,7 +1,7 @@
 //! Someone outside the node, behind a link: opens a session, reads, comes back when the connection breaks,
 //! leaves, and judges what it was told.
 
-mod judging;
+mod checks;
 
 use std::rc::Rc;
 
@@ -11,48 +11,48 @@ use rand_chacha::ChaCha8Rng;
 use weir_solver::advanced::LinearSystem;
 
 use crate::ids::{FrameSequence, SessionId};
-use crate::node::{NewSession, NodeError, Opened};
+use crate::node::{NewSession, NodeError, OpenedSession};
 use crate::policy::invariants::Invariant;
 use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::session::messages::OpenRefused;
-use crate::session::opening::PreparedSession;
+use crate::session::messages::OpenError;
+use crate::session::prepared::PreparedSession;
 use crate::simulation::agents::Agents;
-use crate::simulation::audit::Audit;
-use crate::simulation::certificates::CertificateAsker;
-use crate::simulation::chronicle::{Operation, Party};
-use crate::simulation::costs::CostSender;
-use crate::simulation::findings::{Fault, SharedFindings};
-use crate::simulation::frame_line::describe;
-use crate::simulation::judge::{FrameCount, KnownSystem};
+use crate::simulation::audit::Auditor;
+use crate::simulation::certificate_client::CertificateClient;
+use crate::simulation::checker::{ReferenceModel, SequenceChecker};
+use crate::simulation::cost_sender::CostSender;
+use crate::simulation::findings::{CheckFailure, SharedFindings};
+use crate::simulation::frame_format::describe;
 use crate::simulation::machine::Process;
-use crate::simulation::machines::Machines;
+use crate::simulation::pool::MachinePool;
+use crate::simulation::report::{Operation, Participant};
 use crate::simulation::scenario::LinkPlan;
 use crate::simulation::session_plan::{ClientPlan, SessionPlan};
 use crate::simulation::trace::Trace;
-use crate::simulation::unnamed::UnnamedUpdates;
+use crate::simulation::unkeyed::UnkeyedUpdates;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 use crate::stream::outbound_queue::FrameBatch;
 
 pub struct Client {
-    pub who: String,
+    pub label: String,
     pub plan: SessionPlan,
     /// To be opened, as often as it takes.
     pub prepare: Box<dyn Fn() -> PreparedSession>,
-    pub draws: ChaCha8Rng,
-    pub cost_draws: ChaCha8Rng,
+    pub rng: ChaCha8Rng,
+    pub cost_rng: ChaCha8Rng,
     pub link: LinkPlan,
     pub clock: Clock,
     pub trace: Trace,
-    pub machines: Machines,
+    pub machines: MachinePool,
     pub findings: SharedFindings,
     /// Where the nodes are validators.
-    pub audit: Option<Audit>,
+    pub auditor: Option<Auditor>,
     /// When it asked for the session of which it has read nothing yet.
-    pub asked: Option<Moment>,
+    pub requested_at: Option<Moment>,
     /// It was told that something is wrong with its session, as far as anything was.
-    pub is_warned: bool,
+    pub was_warned: bool,
     /// It has asked for its session to be deleted.
     pub is_deleting: bool,
     /// That of its latest stream.
@@ -61,162 +61,173 @@ pub struct Client {
 
 /// How a visit ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Visit {
+enum ClientOutcome {
     /// It came to the end that the plan foresees.
-    Served,
-    Unserved,
+    Completed,
+    Failed,
     /// The node died and had not kept the session.
-    Lost,
+    SessionLost,
 }
 
 impl Client {
     /// Opens the session and reads until the end or until it is time to leave. Whether it came to the end
     /// that the plan foresees.
-    pub async fn visit(mut self) -> bool {
+    pub async fn run(mut self) -> bool {
         self.clock.sleep(self.plan.client.opens_at.0).await;
         loop {
             match self.open().await {
-                Visit::Served => return true,
-                Visit::Unserved => return false,
-                Visit::Lost => self.note("begins anew"),
+                ClientOutcome::Completed => return true,
+                ClientOutcome::Failed => return false,
+                ClientOutcome::SessionLost => self.log("begins anew"),
             }
         }
     }
 
-    async fn open(&mut self) -> Visit {
-        self.asked = Some(self.clock.now());
-        self.travel().await;
+    async fn open(&mut self) -> ClientOutcome {
+        self.requested_at = Some(self.clock.now());
+        self.simulate_latency().await;
         let process = self.machines.process().await;
         let PreparedSession { solver, stream, warnings } = (self.prepare)();
         let system = LinearSystem::new(solver.matrix(), solver.rhs().to_vec());
-        let known =
-            KnownSystem::new(&system.expect("the solver has accepted it"), self.plan.tolerance());
+        let model = ReferenceModel::new(
+            &system.expect("the solver has accepted it"),
+            self.plan.tolerance(),
+        );
         let order = solver.order();
         (self.socket, self.is_deleting) = (ClientSocket::default(), false);
-        let opening = process.node.open(NewSession {
+        let request = process.node.open(NewSession {
             solver,
             stream,
             warnings,
-            listener: Some(self.socket.clone()),
+            subscriber: Some(self.socket.clone()),
         });
-        match self.machines.ask(&process, opening).await {
-            None => self.lose("the connection breaks while it opens a session").await,
-            Some(Err(NodeError::Refused(OpenRefused::Draining) | NodeError::Stopped))
+        match self.machines.call(&process, request).await {
+            None => self.on_session_lost("the connection breaks while it opens a session").await,
+            Some(Err(NodeError::Rejected(OpenError::Draining) | NodeError::Stopped))
                 if self.plan.client.reconnects_after.is_some() =>
             {
-                self.await_end_of(&process).await;
-                self.lose("finds the node being stopped").await
+                self.await_failover(&process).await;
+                self.on_session_lost("finds the node being stopped").await
             }
-            Some(Err(error)) => self.note_refusal(&error),
-            Some(Ok(Opened { session, frames })) => {
-                self.trace.name(session, &self.plan.name);
-                self.trace.chronicle(|chronicle| {
-                    let (from, to) = (self.party(), Party::Session(session));
-                    chronicle.tell(self.asked.unwrap_or_default(), from, to, "open".to_owned());
+            Some(Err(error)) => self.on_rejected(&error),
+            Some(Ok(OpenedSession { session, frames })) => {
+                self.trace.name_session(session, &self.plan.name);
+                self.trace.with_report(|report| {
+                    let (from, to) = (self.participant(), Participant::Session(session));
+                    report.record_message(
+                        self.requested_at.unwrap_or_default(),
+                        from,
+                        to,
+                        "open".to_owned(),
+                    );
                 });
-                self.machines.of(&process).plan_memory_faults(session, &self.plan.memory_faults);
+                self.machines
+                    .machine(&process)
+                    .plan_memory_faults(session, &self.plan.memory_faults);
                 let frames = frames.expect("the client asked to listen");
-                self.judge_memory(&process).await;
-                self.attend(process, session, frames, known, order).await
+                self.check_memory(&process).await;
+                self.run_session(process, session, frames, model, order).await
             }
         }
     }
 
-    async fn attend(
+    async fn run_session(
         &mut self,
         mut process: Process,
         session: SessionId,
         mut frames: FrameReceiver,
-        known: KnownSystem,
+        model: ReferenceModel,
         order: usize,
-    ) -> Visit {
+    ) -> ClientOutcome {
         let ClientPlan { subscriber_node, sender_node, load_balanced, .. } = self.plan.client;
         if load_balanced {
-            self.machines = self.machines.balanced(ChaCha8Rng::from_rng(&mut self.draws));
+            self.machines = self.machines.load_balanced(ChaCha8Rng::from_rng(&mut self.rng));
         }
         if let Some(node) = subscriber_node {
-            self.machines = self.machines.beginning_at(node);
+            self.machines = self.machines.starting_at(node);
         }
         if load_balanced || subscriber_node.is_some() {
             drop(frames);
-            (process, frames) = match self.come_back(session, 1).await {
-                Ok(moved) => moved,
-                Err(visit) => return visit,
+            (process, frames) = match self.reconnect(session, 1).await {
+                Ok(resubscribed) => resubscribed,
+                Err(outcome) => return outcome,
             };
         }
         let machines =
-            sender_node.map_or(self.machines.clone(), |to| self.machines.beginning_at(to));
+            sender_node.map_or(self.machines.clone(), |to| self.machines.starting_at(to));
         if let Some(plan) = self.plan.agents.clone() {
             let agents = Agents {
-                who: self.who.clone(),
-                draws: self.cost_draws.clone(),
+                label: self.label.clone(),
+                rng: self.cost_rng.clone(),
                 clock: self.clock.clone(),
                 trace: self.trace.clone(),
                 machines,
                 session,
                 order,
-                known: known.clone(),
+                model: model.clone(),
                 findings: Rc::clone(&self.findings),
             };
-            return self.listen_during(agents.report(plan), process, session, frames, &known).await;
+            return self
+                .consume_stream_during(agents.run(plan), process, session, frames, &model)
+                .await;
         }
         let Some(costs) = self.plan.costs else {
-            return self.listen(process, session, frames, &known, None).await;
+            return self.consume_stream(process, session, frames, &model, None).await;
         };
         let sender = CostSender {
-            certificates: self.certificate_asker(session, &known),
-            who: format!("{}/costs", self.who),
+            certificates: self.certificate_client(session, &model),
+            label: format!("{}/costs", self.label),
             name: self.plan.name.clone(),
-            draws: self.cost_draws.clone(),
+            rng: self.cost_rng.clone(),
             clock: self.clock.clone(),
             trace: self.trace.clone(),
             machines,
             session,
             order,
             reconnects_after: self.plan.client.reconnects_after.map(|after| after.0),
-            first: known.clone(),
-            known: known.clone(),
+            initial: model.clone(),
+            model: model.clone(),
             sent: vec![],
-            unnamed: UnnamedUpdates::new(order),
-            kept_in: 0,
+            unkeyed: UnkeyedUpdates::new(order),
+            latest_epoch: 0,
             findings: Rc::clone(&self.findings),
         };
-        self.listen_during(sender.send(costs), process, session, frames, &known).await
+        self.consume_stream_during(sender.run(costs), process, session, frames, &model).await
     }
 
     /// Listens while changes are sent.
-    async fn listen_during(
+    async fn consume_stream_during(
         &mut self,
         sending: impl Future<Output = ()>,
         process: Process,
         session: SessionId,
         frames: FrameReceiver,
-        known: &KnownSystem,
-    ) -> Visit {
-        let concluded = tokio::sync::Notify::new();
+        model: &ReferenceModel,
+    ) -> ClientOutcome {
+        let finished = tokio::sync::Notify::new();
         let sending = async {
             sending.await;
-            concluded.notify_one();
+            finished.notify_one();
         };
-        let comes_back = self.plan.client.reconnects_after.is_some();
-        let listening =
-            self.listen(process, session, frames, known, comes_back.then_some(&concluded));
-        join(listening, sending).await.0
+        let reconnects = self.plan.client.reconnects_after.is_some();
+        let consuming =
+            self.consume_stream(process, session, frames, model, reconnects.then_some(&finished));
+        join(consuming, sending).await.0
     }
 
-    fn certificate_asker(
+    fn certificate_client(
         &self,
         session: SessionId,
-        first: &KnownSystem,
-    ) -> Option<CertificateAsker> {
-        let (audit, who) = (self.audit.clone()?, format!("{}/certificates", self.who));
-        audit.open_account(&who, session, first.clone());
+        initial: &ReferenceModel,
+    ) -> Option<CertificateClient> {
+        let (auditor, label) = (self.auditor.clone()?, format!("{}/certificates", self.label));
+        auditor.register_session(&label, session, initial.clone());
         let (machines, clock, trace) =
             (self.machines.clone(), self.clock.clone(), self.trace.clone());
-        Some(CertificateAsker {
-            who,
+        Some(CertificateClient {
+            label,
             session,
-            audit,
+            auditor,
             machines,
             clock,
             trace,
@@ -226,42 +237,44 @@ impl Client {
 
     /// Reads until the end, over as many connections as it takes. `concluded` tells a client that comes back
     /// when all that it wanted is done: then it deletes its session, and is told the end of that, too.
-    async fn listen(
+    async fn consume_stream(
         &mut self,
         mut process: Process,
         session: SessionId,
         mut frames: FrameReceiver,
-        known: &KnownSystem,
-        mut concluded: Option<&tokio::sync::Notify>,
-    ) -> Visit {
-        let mut count = FrameCount::default();
+        model: &ReferenceModel,
+        mut finished: Option<&tokio::sync::Notify>,
+    ) -> ClientOutcome {
+        let mut checker = SequenceChecker::default();
         loop {
-            let reading =
-                self.read(&process, session, &mut frames, &mut count, known, concluded).await;
-            if let Reading::Concluded = reading {
+            let outcome =
+                self.read(&process, session, &mut frames, &mut checker, model, finished).await;
+            if let ReadOutcome::Finished = outcome {
                 self.delete(process.clone(), session);
-                concluded = None;
+                finished = None;
                 continue;
             }
             // It must not listen twice, and a node that is stopped waits until it has gone.
             drop(frames);
-            match reading {
-                Reading::Done | Reading::Concluded => return Visit::Served,
-                Reading::Broken | Reading::Drained if self.is_deleting => return Visit::Served,
-                Reading::Broken if self.plan.client.reconnects_after.is_none() => {
-                    self.note("stream closed without an end");
-                    return Visit::Unserved;
+            match outcome {
+                ReadOutcome::Done | ReadOutcome::Finished => return ClientOutcome::Completed,
+                ReadOutcome::Disconnected | ReadOutcome::Drained if self.is_deleting => {
+                    return ClientOutcome::Completed;
                 }
-                Reading::Broken => {}
-                Reading::Drained => self.await_end_of(&process).await,
+                ReadOutcome::Disconnected if self.plan.client.reconnects_after.is_none() => {
+                    self.log("stream closed without an end");
+                    return ClientOutcome::Failed;
+                }
+                ReadOutcome::Disconnected => {}
+                ReadOutcome::Drained => self.await_failover(&process).await,
             }
-            match self.come_back(session, count.next()).await {
-                Ok(again) => (process, frames) = again,
-                Err(visit) => return visit,
+            match self.reconnect(session, checker.next_sequence()).await {
+                Ok(reconnected) => (process, frames) = reconnected,
+                Err(outcome) => return outcome,
             }
             if self.machines.may_have_lost(session) {
                 // Nobody knows either how often it had been restored.
-                count = FrameCount::default();
+                checker = SequenceChecker::default();
             }
         }
     }
@@ -269,44 +282,44 @@ impl Client {
     /// Asks until the node has reached the session. The answer comes when this client has read the end.
     fn delete(&mut self, process: Process, session: SessionId) {
         self.is_deleting = true;
-        let (machine, clock) = (self.machines.of(&process).clone(), self.clock.clone());
-        let pause = self.plan.client.reconnects_after.unwrap_or_default().0;
+        let (machine, clock) = (self.machines.machine(&process).clone(), self.clock.clone());
+        let delay = self.plan.client.reconnects_after.unwrap_or_default().0;
         actix_rt::spawn(async move {
-            while let Some(Err(error)) = machine.ask(&process, process.node.delete(session)).await
+            while let Some(Err(error)) = machine.call(&process, process.node.delete(session)).await
                 && !matches!(error, NodeError::UnknownSession(_))
             {
-                clock.sleep(pause).await;
+                clock.sleep(delay).await;
             }
         });
     }
 
-    async fn come_back(
+    async fn reconnect(
         &mut self,
         session: SessionId,
         from: u64,
-    ) -> Result<(Process, FrameReceiver), Visit> {
-        let pause = self.plan.client.reconnects_after.expect("only who comes back comes here").0;
+    ) -> Result<(Process, FrameReceiver), ClientOutcome> {
+        let delay = self.plan.client.reconnects_after.expect("only who comes back comes here").0;
         loop {
-            self.clock.sleep(pause).await;
-            self.travel().await;
+            self.clock.sleep(delay).await;
+            self.simulate_latency().await;
             let process = self.machines.process().await;
             self.socket = ClientSocket::default();
             let from = Some(FrameSequence(from));
-            let subscribing = process.node.subscribe(session, true, from, &self.socket);
-            match self.machines.ask(&process, subscribing).await {
+            let request = process.node.subscribe(session, true, from, &self.socket);
+            match self.machines.call(&process, request).await {
                 Some(Ok(frames)) => {
-                    self.note(format!("comes back{}", self.machines.place_of(&process)));
+                    self.log(format!("comes back{}", self.machines.location_suffix(&process)));
                     // What another process had in its memory is gone, whatever it was.
-                    self.is_warned = true;
+                    self.was_warned = true;
                     return Ok((process, frames));
                 }
                 Some(Err(NodeError::UnknownSession(_))) => {
-                    self.note("finds its session gone");
-                    return Err(Visit::Lost);
+                    self.log("finds its session gone");
+                    return Err(ClientOutcome::SessionLost);
                 }
                 Some(Err(error)) => {
-                    self.note(format!("is not let in: {error}"));
-                    self.machines.turn();
+                    self.log(format!("is not let in: {error}"));
+                    self.machines.rotate();
                 }
                 None => {}
             }
@@ -314,10 +327,10 @@ impl Client {
     }
 
     /// A node is being stopped: another one serves its sessions, or it comes back itself.
-    async fn await_end_of(&self, process: &Process) {
-        match self.machines.are_several() {
-            true => self.machines.turn(),
-            false => self.machines.of(process).death_of(process).await,
+    async fn await_failover(&self, process: &Process) {
+        match self.machines.is_cluster() {
+            true => self.machines.rotate(),
+            false => self.machines.machine(process).wait_for_exit(process).await,
         }
     }
 
@@ -326,167 +339,167 @@ impl Client {
         process: &Process,
         session: SessionId,
         frames: &mut FrameReceiver,
-        count: &mut FrameCount,
-        known: &KnownSystem,
-        concluded: Option<&tokio::sync::Notify>,
-    ) -> Reading {
+        checker: &mut SequenceChecker,
+        model: &ReferenceModel,
+        finished: Option<&tokio::sync::Notify>,
+    ) -> ReadOutcome {
         loop {
-            let batch = match self.next(process, frames, concluded).await {
-                Next::Batch(batch) => batch,
-                Next::Leave => {
-                    self.note("leaves");
-                    return Reading::Done;
+            let batch = match self.next_event(process, frames, finished).await {
+                ReadEvent::Batch(batch) => batch,
+                ReadEvent::Leave => {
+                    self.log("leaves");
+                    return ReadOutcome::Done;
                 }
-                Next::Conclude => {
-                    self.note("has what it came for");
-                    return Reading::Concluded;
+                ReadEvent::Finish => {
+                    self.log("has what it came for");
+                    return ReadOutcome::Finished;
                 }
-                Next::Closed => {
-                    self.judge_end(process, session, None);
-                    return Reading::Broken;
+                ReadEvent::Closed => {
+                    self.check_stream_end(process, session, None);
+                    return ReadOutcome::Disconnected;
                 }
-                Next::Broken => return Reading::Broken,
+                ReadEvent::Disconnected => return ReadOutcome::Disconnected,
             };
-            self.travel().await;
-            self.write_down(&batch);
+            self.simulate_latency().await;
+            self.record_batch(&batch);
             for frame in batch.frames() {
-                self.trace.frame(self.clock.now(), &self.who, frame);
-                self.judge(frame, count, known);
-                self.judge_suspicion(frame);
+                self.trace.log_frame(self.clock.now(), &self.label, frame);
+                self.check_frame(frame, checker, model);
+                self.check_no_false_alarm(frame);
             }
             let end = batch.frames().find_map(|frame| match &frame.body {
                 FrameBody::End(end) => Some(end.reason),
                 _ => None,
             });
             if end.is_some() {
-                self.judge_end(process, session, end);
+                self.check_stream_end(process, session, end);
             }
             match end {
                 Some(EndReason::Draining) if self.plan.client.reconnects_after.is_some() => {
-                    return Reading::Drained;
+                    return ReadOutcome::Drained;
                 }
                 Some(EndReason::Evicted | EndReason::Moved | EndReason::Lost)
                     if self.plan.client.reconnects_after.is_some() =>
                 {
-                    return Reading::Broken;
+                    return ReadOutcome::Disconnected;
                 }
                 Some(_) => {
-                    self.judge_notice(&batch);
-                    self.report(&[Invariant::FramesAreNumbered], count.judge());
-                    return Reading::Done;
+                    self.check_corruption_detected(&batch);
+                    self.record_check(&[Invariant::FramesAreNumbered], checker.check_complete());
+                    return ReadOutcome::Done;
                 }
                 None => {}
             }
             let leaves = self.plan.client.reconnects_after.is_none();
             let is_last = |frame| leaves && self.plan.is_last_state(frame);
             if batch.frames().any(|frame| is_last(frame)) {
-                self.judge_notice(&batch);
-                self.note("has what it came for");
-                return Reading::Done;
+                self.check_corruption_detected(&batch);
+                self.log("has what it came for");
+                return ReadOutcome::Done;
             }
             self.clock.sleep(self.plan.client.pause.0).await;
         }
     }
 
     /// Tells the report what was read.
-    fn write_down(&mut self, batch: &FrameBatch) {
+    fn record_batch(&mut self, batch: &FrameBatch) {
         let (now, wall) = (self.clock.now(), self.clock.wall());
-        let asked = self.asked.take();
-        self.trace.chronicle(|chronicle| {
-            if let Some(asked) = asked {
-                chronicle.wait(Operation::Connection, now.since(asked));
+        let requested_at = self.requested_at.take();
+        self.trace.with_report(|report| {
+            if let Some(requested_at) = requested_at {
+                report.record_latency(Operation::Connect, now.since(requested_at));
             }
             for frame in batch.frames() {
-                chronicle.wait(Operation::Update, wall.since(frame.timestamp));
-                chronicle.read(now, frame.session_id, frame);
-                let from = Party::Session(frame.session_id);
-                chronicle.tell(now, from, self.party(), describe(frame));
+                report.record_latency(Operation::Update, wall.duration_since(frame.timestamp));
+                report.record_frame(now, frame.session_id, frame);
+                let from = Participant::Session(frame.session_id);
+                report.record_message(now, from, self.participant(), describe(frame));
             }
         });
     }
 
-    fn party(&self) -> Party {
-        Party::Client(self.plan.name.clone())
+    fn participant(&self) -> Participant {
+        Participant::Client(self.plan.name.clone())
     }
 
-    async fn next(
+    async fn next_event(
         &self,
         process: &Process,
         frames: &mut FrameReceiver,
-        concluded: Option<&tokio::sync::Notify>,
-    ) -> Next {
+        finished: Option<&tokio::sync::Notify>,
+    ) -> ReadEvent {
         let leaving = async {
-            match (self.plan.client.disconnects_at, concluded) {
+            match (self.plan.client.disconnects_at, finished) {
                 (Some(at), _) => {
                     let now = self.clock.now().since(Default::default());
                     self.clock.sleep(at.0.saturating_sub(now)).await;
-                    Next::Leave
+                    ReadEvent::Leave
                 }
-                (None, Some(concluded)) => {
-                    concluded.notified().await;
-                    Next::Conclude
+                (None, Some(finished)) => {
+                    finished.notified().await;
+                    ReadEvent::Finish
                 }
                 (None, None) => std::future::pending().await,
             }
         };
-        let reading = self.machines.ask(process, frames.next());
-        match select(Box::pin(leaving), Box::pin(reading)).await {
-            Either::Left((next, _)) => next,
-            Either::Right((Some(Some(batch)), _)) => Next::Batch(batch),
-            Either::Right((Some(None), _)) => Next::Closed,
-            Either::Right((None, _)) => Next::Broken,
+        let next_batch = self.machines.call(process, frames.next());
+        match select(Box::pin(leaving), Box::pin(next_batch)).await {
+            Either::Left((next_event, _)) => next_event,
+            Either::Right((Some(Some(batch)), _)) => ReadEvent::Batch(batch),
+            Either::Right((Some(None), _)) => ReadEvent::Closed,
+            Either::Right((None, _)) => ReadEvent::Disconnected,
         }
     }
 
-    fn report(&self, looked_at: &[Invariant], fault: Option<Fault>) {
-        if let Some((invariant, detail)) = &fault {
-            self.note(format!("{invariant} does not hold: {detail}"));
+    fn record_check(&self, checked: &[Invariant], failure: Option<CheckFailure>) {
+        if let Some((invariant, detail)) = &failure {
+            self.log(format!("{invariant} does not hold: {detail}"));
         }
-        self.findings.borrow_mut().note(looked_at, &self.who, fault);
+        self.findings.borrow_mut().record(checked, &self.label, failure);
     }
 
-    async fn lose(&mut self, what: &str) -> Visit {
-        self.note(what);
+    async fn on_session_lost(&mut self, message: &str) -> ClientOutcome {
+        self.log(message);
         match self.plan.client.reconnects_after {
-            Some(pause) => {
-                self.clock.sleep(pause.0).await;
-                Visit::Lost
+            Some(delay) => {
+                self.clock.sleep(delay.0).await;
+                ClientOutcome::SessionLost
             }
-            None => Visit::Unserved,
+            None => ClientOutcome::Failed,
         }
     }
 
-    fn note_refusal(&self, error: &NodeError) -> Visit {
-        self.note(format!("refused: {error}"));
-        Visit::Unserved
+    fn on_rejected(&self, error: &NodeError) -> ClientOutcome {
+        self.log(format!("refused: {error}"));
+        ClientOutcome::Failed
     }
 
     /// Lets a message cross the link.
-    async fn travel(&mut self) {
-        let latency = self.link.draw(self.draws.random());
+    async fn simulate_latency(&mut self) {
+        let latency = self.link.sample(self.rng.random());
         self.clock.sleep(latency + self.machines.message_delay()).await;
     }
 
-    fn note(&self, what: impl Into<String>) {
-        self.trace.note(self.clock.now(), &self.who, what);
+    fn log(&self, message: impl Into<String>) {
+        self.trace.log(self.clock.now(), &self.label, message);
     }
 }
 
 /// How reading from one connection ended.
-enum Reading {
+enum ReadOutcome {
     Done,
     /// It has what it came for, and could read on.
-    Concluded,
-    Broken,
+    Finished,
+    Disconnected,
     /// The node is being stopped in order.
     Drained,
 }
 
-enum Next {
+enum ReadEvent {
     Batch(FrameBatch),
     Leave,
-    Conclude,
+    Finish,
     /// The node has closed the stream.
     Closed,
-    Broken,
+    Disconnected,
 }

@@ -14,7 +14,7 @@ use crate::protocol::duration::parse_duration;
 pub struct ScenarioDuration(pub Duration);
 
 /// A week: whatever a scenario shows happens sooner.
-const LONGEST: Duration = Duration::from_secs(168 * 3_600);
+const MAX_DURATION: Duration = Duration::from_secs(168 * 3_600);
 
 /// Not a length of time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +29,7 @@ impl std::str::FromStr for ScenarioDuration {
     type Err = DurationError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let duration = parse_duration(text).ok().filter(|duration| *duration <= LONGEST);
+        let duration = parse_duration(text).ok().filter(|duration| *duration <= MAX_DURATION);
         duration.map(Self).ok_or_else(|| DurationError { found: text.to_owned() })
     }
 }
@@ -50,10 +50,10 @@ impl fmt::Display for ScenarioDuration {
             _ => (1_000, 3, "us"),
         };
         write!(f, "{}", nanoseconds / unit)?;
-        let rest = format!("{:0digits$}", nanoseconds % unit);
-        match rest.trim_end_matches('0') {
+        let fraction = format!("{:0digits$}", nanoseconds % unit);
+        match fraction.trim_end_matches('0') {
             "" => write!(f, " {name}"),
-            rest => write!(f, ".{rest} {name}"),
+            fraction => write!(f, ".{fraction} {name}"),
         }
     }
 }
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_with_their_units() {
+    fn parses_units() {
         let check = |text: &str, expected: Duration| {
             assert_eq!(text.parse(), Ok(ScenarioDuration(expected)), "{text}");
         };
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn display_round_trips() {
         for (nanoseconds, expected) in [
             (0, "0 s"),
             (999, "0.999 us"),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_number_a_negative_time_and_a_month_are_refused() {
+    fn rejects_unitless_negative_and_too_long() {
         for text in ["5", "-1 s", "720 h", "", "soon"] {
             let error = text.parse::<ScenarioDuration>().unwrap_err();
             assert_eq!(error, DurationError { found: text.to_owned() });

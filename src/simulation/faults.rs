@@ -14,7 +14,7 @@ use crate::simulation::duration::ScenarioDuration;
 #[serde(deny_unknown_fields)]
 pub struct NodeFault {
     /// The number of the node that it befalls.
-    #[serde(default, skip_serializing_if = "is_first")]
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub node: u16,
     pub at: ScenarioDuration,
     pub kind: FaultKind,
@@ -26,7 +26,7 @@ pub struct NodeFault {
     pub duration: ScenarioDuration,
 }
 
-fn is_first(node: &u16) -> bool {
+fn is_zero(node: &u16) -> bool {
     *node == 0
 }
 
@@ -105,7 +105,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// What a validator does on purpose.
-    pub const LIES: [Self; 9] = [
+    pub const BYZANTINE: [Self; 9] = [
         Self::FalseVerdict,
         Self::InvalidSignature,
         Self::ReplayedVote,
@@ -118,7 +118,7 @@ impl FaultKind {
     ];
 
     /// All other kinds.
-    const ACCIDENTS: [Self; 22] = [
+    const NON_BYZANTINE: [Self; 22] = [
         Self::Crash,
         Self::Restart,
         Self::Freeze,
@@ -144,31 +144,31 @@ impl FaultKind {
     ];
 
     /// Those that can befall one of so many nodes, with or without a store.
-    pub fn possible(nodes: u16, has_store: bool) -> impl Iterator<Item = Self> {
-        let is_possible = move |kind: &Self| match kind.is_of_swarm() {
+    pub fn applicable(nodes: u16, has_store: bool) -> impl Iterator<Item = Self> {
+        let is_applicable = move |kind: &Self| match kind.needs_cluster() {
             true => has_store && nodes > 1,
-            false => has_store || !kind.is_of_store(),
+            false => has_store || !kind.needs_store(),
         };
-        Self::ACCIDENTS.into_iter().filter(is_possible)
+        Self::NON_BYZANTINE.into_iter().filter(is_applicable)
     }
 
-    pub fn is_lie(self) -> bool {
-        Self::LIES.contains(&self)
+    pub fn is_byzantine(self) -> bool {
+        Self::BYZANTINE.contains(&self)
     }
 
-    pub fn is_of_store(self) -> bool {
-        let own = [Self::StoreDown, Self::StoreSlow, Self::BitFlip, Self::TornRecord];
-        own.contains(&self) || self.is_of_shared_store()
+    pub fn needs_store(self) -> bool {
+        let local = [Self::StoreDown, Self::StoreSlow, Self::BitFlip, Self::TornRecord];
+        local.contains(&self) || self.needs_shared_store()
     }
 
     /// Whether it befalls what several nodes share.
-    fn is_of_shared_store(self) -> bool {
+    fn needs_shared_store(self) -> bool {
         matches!(self, Self::StoreLosesLatest | Self::StoreLosesAll)
     }
 
     /// Whether it takes several nodes that share a store.
-    pub fn is_of_swarm(self) -> bool {
-        self.is_of_shared_store()
+    pub fn needs_cluster(self) -> bool {
+        self.needs_shared_store()
             || self.has_peer()
             || matches!(self, Self::PowerLoss | Self::SlowPeer)
     }
@@ -216,16 +216,16 @@ impl FaultKind {
 }
 
 /// How wrong a wall clock is that is ahead or behind, in microseconds.
-pub const CLOCK_ERROR: i64 = 600_000_000;
+pub const CLOCK_SKEW_MICROS: i64 = 600_000_000;
 
 /// How much longer a commit takes on a slow store.
-pub const SLOW_COMMIT: Duration = Duration::from_millis(50);
+pub const SLOW_COMMIT_DELAY: Duration = Duration::from_millis(50);
 
 /// Misfortunes that are drawn from the seed: first which kinds there are at all, then how many, when, and
 /// how long each lasts.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct DrawnFaults {
+pub struct RandomFaults {
     /// Of all kinds together, at least one.
     pub max_count: u32,
     /// All of them begin by then.
@@ -234,35 +234,36 @@ pub struct DrawnFaults {
     pub duration: ScenarioDuration,
 }
 
-impl DrawnFaults {
+impl RandomFaults {
     /// Faults of the first so many `nodes`, in the order of their beginnings.
-    pub fn draw(
+    pub fn sample(
         self,
         nodes: u16,
-        possible: &[FaultKind],
-        draws: &mut ChaCha8Rng,
+        applicable: &[FaultKind],
+        rng: &mut ChaCha8Rng,
     ) -> Vec<NodeFault> {
-        let mut kinds = possible.to_vec();
-        kinds.retain(|_| draws.random_bool(0.5));
+        let mut kinds = applicable.to_vec();
+        kinds.retain(|_| rng.random_bool(0.5));
         if kinds.is_empty() {
-            kinds.push(possible[draws.random_range(0..possible.len())]);
+            kinds.push(applicable[rng.random_range(0..applicable.len())]);
         }
-        let mut part = |of: ScenarioDuration| {
+        let mut random_up_to = |max: ScenarioDuration| {
             // Whole microseconds are easier to read, and to make smaller.
-            let microseconds = of.0.mul_f64(draws.random::<f64>()).as_micros() as u64;
+            let microseconds = max.0.mul_f64(rng.random::<f64>()).as_micros() as u64;
             ScenarioDuration(Duration::from_micros(microseconds))
         };
-        let times: Vec<_> =
-            (0..self.max_count).map(|_| (part(self.within), part(self.duration))).collect();
-        let count = draws.random_range(1..=self.max_count) as usize;
+        let times: Vec<_> = (0..self.max_count)
+            .map(|_| (random_up_to(self.within), random_up_to(self.duration)))
+            .collect();
+        let count = rng.random_range(1..=self.max_count) as usize;
         let mut faults: Vec<NodeFault> = times
             .into_iter()
             .take(count)
             .map(|(at, duration)| {
-                let kind = kinds[draws.random_range(0..kinds.len())];
-                let node = draws.random_range(0..nodes);
-                let has_one_peer = kind.has_peer() && draws.random();
-                let peer = has_one_peer.then(|| (node + draws.random_range(1..nodes)) % nodes);
+                let kind = kinds[rng.random_range(0..kinds.len())];
+                let node = rng.random_range(0..nodes);
+                let has_one_peer = kind.has_peer() && rng.random();
+                let peer = has_one_peer.then(|| (node + rng.random_range(1..nodes)) % nodes);
                 NodeFault { node, at, kind, peer, duration }
             })
             .collect();

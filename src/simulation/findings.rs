@@ -11,17 +11,17 @@ use crate::policy::invariants::Invariant;
 pub struct Violation {
     pub invariant: Invariant,
     /// Whose, as the trace names it.
-    pub who: String,
+    pub source: String,
     pub detail: String,
 }
 
 /// What is wrong, before it is said with whom.
-pub type Fault = (Invariant, String);
+pub type CheckFailure = (Invariant, String);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
     /// How often each was looked at.
-    pub looks: BTreeMap<Invariant, u64>,
+    pub check_counts: BTreeMap<Invariant, u64>,
     pub violations: Vec<Violation>,
 }
 
@@ -30,13 +30,18 @@ pub type SharedFindings = Rc<RefCell<Findings>>;
 
 impl Findings {
     /// Counts a look at each of `invariants`, and keeps what was found wrong.
-    pub fn note(&mut self, invariants: &[Invariant], who: &str, fault: Option<Fault>) {
+    pub fn record(
+        &mut self,
+        invariants: &[Invariant],
+        source: &str,
+        failure: Option<CheckFailure>,
+    ) {
         for &invariant in invariants {
-            *self.looks.entry(invariant).or_default() += 1;
+            *self.check_counts.entry(invariant).or_default() += 1;
         }
-        self.violations.extend(fault.map(|(invariant, detail)| Violation {
+        self.violations.extend(failure.map(|(invariant, detail)| Violation {
             invariant,
-            who: who.to_owned(),
+            source: source.to_owned(),
             detail,
         }));
     }

@@ -7,15 +7,15 @@
 use std::time::Duration;
 
 use crate::policy::invariants::Invariant;
-use crate::runtime::mistake::Mistake;
+use crate::runtime::seeded_bug::SeededBug;
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::faults::NodeFault;
 use crate::simulation::findings::Violation;
+use crate::simulation::runner::{self, RunError};
 use crate::simulation::scenario::Scenario;
-use crate::simulation::world::{self, WorldError};
 
 /// Worlds that are run to make one smaller.
-const WORLDS_MAX: usize = 400;
+const MAX_RUNS: usize = 400;
 
 /// Time limits that are tried in place of longer ones.
 const TIME_LIMITS: [Duration; 3] =
@@ -23,35 +23,35 @@ const TIME_LIMITS: [Duration; 3] =
 
 /// The smallest world that was found in which the same thing does not hold.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Minimal {
+pub struct MinimalCase {
     /// Its nodes and faults are all planned, none is drawn.
     pub scenario: Scenario,
     pub violation: Violation,
     /// Worlds that were run to find it.
-    pub worlds: usize,
+    pub runs: usize,
     /// Faults and clients of the world that it was made from.
     faults_before: usize,
     clients_before: usize,
 }
 
-impl Minimal {
+impl MinimalCase {
     /// What happened, in a few sentences.
-    pub fn story(&self) -> String {
+    pub fn summary(&self) -> String {
         let Self { scenario, violation, faults_before, clients_before, .. } = self;
-        let befallen = match scenario.faults.as_slice() {
+        let prefix = match scenario.faults.as_slice() {
             [] => "Without any fault".to_owned(),
             faults => {
-                let told: Vec<String> = faults.iter().map(tell).collect();
-                format!("After {}", told.join(", then "))
+                let descriptions: Vec<String> = faults.iter().map(describe_fault).collect();
+                format!("After {}", descriptions.join(", then "))
             }
         };
         let clients: Vec<&str> =
             scenario.sessions.iter().map(|session| session.name.as_str()).collect();
-        let Violation { invariant, who, detail } = violation;
+        let Violation { invariant, source, detail } = violation;
         format!(
-            "{befallen}, {invariant} does not hold for {who}: {detail}. {} It takes {} of {} faults \
+            "{prefix}, {invariant} does not hold for {source}: {detail}. {} It takes {} of {} faults \
              and {} of {} clients ({}).",
-            invariant.sentence(),
+            invariant.description(),
             scenario.faults.len(),
             faults_before,
             clients.len(),
@@ -61,7 +61,7 @@ impl Minimal {
     }
 }
 
-fn tell(fault: &NodeFault) -> String {
+fn describe_fault(fault: &NodeFault) -> String {
     let NodeFault { node, at, kind, peer, duration } = fault;
     let kind = kind.as_str().replace('_', " ");
     let kind = if *node == 0 { kind } else { format!("{kind} of node-{node}") };
@@ -76,69 +76,69 @@ fn tell(fault: &NodeFault) -> String {
 /// worlds.
 ///
 /// # Errors
-/// As [`world::run`].
+/// As [`runner::run`].
 pub fn minimize(
     scenario: &Scenario,
     seed: u64,
-    mistake: Option<Mistake>,
-) -> Result<Option<Minimal>, WorldError> {
-    let violations = world::judge(scenario, seed, mistake)?;
+    bug: Option<SeededBug>,
+) -> Result<Option<MinimalCase>, RunError> {
+    let violations = runner::check(scenario, seed, bug)?;
     let Some(violation) = violations.into_iter().next() else { return Ok(None) };
-    let planned = scenario.drawn(seed);
+    let planned = scenario.instantiate(seed);
     let (faults_before, clients_before) = (planned.faults.len(), planned.sessions.len());
     let invariant = violation.invariant;
-    let mut search = Search {
+    let mut minimizer = Minimizer {
         seed,
-        mistake,
+        bug,
         invariant,
         scenario: planned,
         violation,
-        worlds: 1,
-        has_gained: true,
+        runs: 1,
+        made_progress: true,
     };
-    while std::mem::take(&mut search.has_gained) {
-        search.hurry()?;
-        search.leave_out_faults()?;
-        search.leave_out_clients()?;
-        search.send_less()?;
-        search.shorten_faults()?;
+    while std::mem::take(&mut minimizer.made_progress) {
+        minimizer.shrink_time_limit()?;
+        minimizer.remove_faults()?;
+        minimizer.remove_clients()?;
+        minimizer.shrink_updates()?;
+        minimizer.shorten_faults()?;
     }
-    let Search { scenario, violation, worlds, .. } = search;
-    Ok(Some(Minimal { scenario, violation, worlds, faults_before, clients_before }))
+    let Minimizer { scenario, violation, runs, .. } = minimizer;
+    Ok(Some(MinimalCase { scenario, violation, runs, faults_before, clients_before }))
 }
 
-struct Search {
+struct Minimizer {
     seed: u64,
-    mistake: Option<Mistake>,
+    bug: Option<SeededBug>,
     invariant: Invariant,
     /// The smallest so far.
     scenario: Scenario,
     violation: Violation,
-    worlds: usize,
-    has_gained: bool,
+    runs: usize,
+    made_progress: bool,
 }
 
-impl Search {
+impl Minimizer {
     /// Takes the change if the same thing does not hold with it.
-    fn attempt(&mut self, change: impl FnOnce(&mut Scenario)) -> Result<bool, WorldError> {
+    fn attempt(&mut self, change: impl FnOnce(&mut Scenario)) -> Result<bool, RunError> {
         let mut candidate = self.scenario.clone();
         change(&mut candidate);
-        if self.worlds >= WORLDS_MAX || candidate == self.scenario {
+        if self.runs >= MAX_RUNS || candidate == self.scenario {
             return Ok(false);
         }
-        self.worlds += 1;
+        self.runs += 1;
         let violations = match self.invariant {
-            Invariant::WorldsRepeat => world::judge(&candidate, self.seed, self.mistake)?,
-            _ => world::run_wrong(&candidate, self.seed, self.mistake)?.findings.violations,
+            Invariant::RunsAreDeterministic => runner::check(&candidate, self.seed, self.bug)?,
+            _ => runner::run_with_bug(&candidate, self.seed, self.bug)?.findings.violations,
         };
         let same = violations.into_iter().find(|found| found.invariant == self.invariant);
         let Some(violation) = same else { return Ok(false) };
-        (self.scenario, self.violation, self.has_gained) = (candidate, violation, true);
+        (self.scenario, self.violation, self.made_progress) = (candidate, violation, true);
         Ok(true)
     }
 
     /// A client that is never served costs a world all of its time.
-    fn hurry(&mut self) -> Result<(), WorldError> {
+    fn shrink_time_limit(&mut self) -> Result<(), RunError> {
         for limit in TIME_LIMITS.map(ScenarioDuration) {
             if limit < self.scenario.time_limit
                 && self.attempt(|scenario| scenario.time_limit = limit)?
@@ -150,7 +150,7 @@ impl Search {
     }
 
     /// Halves first, then quarters, down to single ones.
-    fn leave_out_faults(&mut self) -> Result<(), WorldError> {
+    fn remove_faults(&mut self) -> Result<(), RunError> {
         let mut length = self.scenario.faults.len();
         while length > 0 {
             let mut from = 0;
@@ -165,23 +165,23 @@ impl Search {
         Ok(())
     }
 
-    fn leave_out_clients(&mut self) -> Result<(), WorldError> {
-        let mut at = 0;
-        while at < self.scenario.sessions.len() && self.scenario.sessions.len() > 1 {
-            if !self.attempt(|scenario| drop(scenario.sessions.remove(at)))? {
-                at += 1;
+    fn remove_clients(&mut self) -> Result<(), RunError> {
+        let mut index = 0;
+        while index < self.scenario.sessions.len() && self.scenario.sessions.len() > 1 {
+            if !self.attempt(|scenario| drop(scenario.sessions.remove(index)))? {
+                index += 1;
             }
         }
         Ok(())
     }
 
-    fn send_less(&mut self) -> Result<(), WorldError> {
-        for at in 0..self.scenario.sessions.len() {
-            self.attempt(|scenario| scenario.sessions[at].memory_faults.clear())?;
-            let Some(costs) = self.scenario.sessions[at].costs else { continue };
+    fn shrink_updates(&mut self) -> Result<(), RunError> {
+        for index in 0..self.scenario.sessions.len() {
+            self.attempt(|scenario| scenario.sessions[index].memory_faults.clear())?;
+            let Some(costs) = self.scenario.sessions[index].costs else { continue };
             for updates in [1, costs.updates / 2, costs.updates - 1] {
                 let fewer = |scenario: &mut Scenario| {
-                    let costs = scenario.sessions[at].costs.as_mut();
+                    let costs = scenario.sessions[index].costs.as_mut();
                     costs.expect("it has").updates = updates.max(1);
                 };
                 if self.attempt(fewer)? {
@@ -189,29 +189,29 @@ impl Search {
                 }
             }
             self.attempt(|scenario| {
-                let costs = scenario.sessions[at].costs.as_mut().expect("it has");
+                let costs = scenario.sessions[index].costs.as_mut().expect("it has");
                 (costs.costs, costs.entries) = (1, 0);
             })?;
         }
         Ok(())
     }
 
-    fn shorten_faults(&mut self) -> Result<(), WorldError> {
-        for at in 0..self.scenario.faults.len() {
-            let lasts = self.scenario.faults[at].duration.0;
-            for shorter in [Duration::ZERO, lasts / 2] {
+    fn shorten_faults(&mut self) -> Result<(), RunError> {
+        for index in 0..self.scenario.faults.len() {
+            let duration = self.scenario.faults[index].duration.0;
+            for shorter in [Duration::ZERO, duration / 2] {
                 // Whole tenths of a millisecond are easier to read.
                 let shorter = Duration::from_micros(shorter.as_micros() as u64 / 100 * 100);
-                if self
-                    .attempt(|scenario| scenario.faults[at].duration = ScenarioDuration(shorter))?
-                {
+                if self.attempt(|scenario| {
+                    scenario.faults[index].duration = ScenarioDuration(shorter)
+                })? {
                     break;
                 }
             }
-            let begins = self.scenario.faults[at].at.0.as_micros() as u64;
-            for grain in [1_000, 100] {
-                let begins = Duration::from_micros(begins / grain * grain);
-                if self.attempt(|scenario| scenario.faults[at].at = ScenarioDuration(begins))? {
+            let start = self.scenario.faults[index].at.0.as_micros() as u64;
+            for granularity in [1_000, 100] {
+                let start = Duration::from_micros(start / granularity * granularity);
+                if self.attempt(|scenario| scenario.faults[index].at = ScenarioDuration(start))? {
                     break;
                 }
             }

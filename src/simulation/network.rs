@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
-use self::connection::{Connection, End};
+use self::connection::{Connection, Socket};
 use crate::ids::{NodeId, PublicKey};
 use crate::runtime::clock::Clock;
 use crate::runtime::links::{ByteStream, Links};
@@ -38,10 +38,10 @@ struct State {
     /// Until when a node reads slowly.
     slow_readers: BTreeMap<NodeId, Moment>,
     /// The keys of the processes that live.
-    living: BTreeMap<NodeId, PublicKey>,
-    listeners: BTreeMap<NodeId, mpsc::UnboundedSender<Call>>,
+    live_keys: BTreeMap<NodeId, PublicKey>,
+    listeners: BTreeMap<NodeId, mpsc::UnboundedSender<PendingConnection>>,
     connections: BTreeMap<u64, Connection>,
-    connections_made: u64,
+    connection_count: u64,
 }
 
 /// The network as one process has it.
@@ -54,9 +54,9 @@ pub struct Port {
 
 /// A connection that waits to be accepted.
 #[derive(Debug)]
-struct Call {
+struct PendingConnection {
     dialer: Port,
-    accepted: oneshot::Sender<End>,
+    accepted: oneshot::Sender<Socket>,
 }
 
 impl Network {
@@ -66,57 +66,57 @@ impl Network {
     }
 
     /// A process begins. Its port refuses connections until it listens.
-    pub fn plug(&self, node: NodeId, key: PublicKey) -> Port {
-        self.state().living.insert(node, key);
+    pub fn attach(&self, node: NodeId, key: PublicKey) -> Port {
+        self.state().live_keys.insert(node, key);
         Port { network: self.clone(), node, key }
     }
 
     /// The process of a node is over. Its machine resets its connections and refuses new ones.
-    pub fn unplug(&self, node: NodeId) {
+    pub fn detach(&self, node: NodeId) {
         let mut state = self.state();
-        state.living.remove(&node);
+        state.live_keys.remove(&node);
         state.listeners.remove(&node);
         for peer in state.peers(node, None) {
-            let told = state.arrival(node, peer, self.clock.now());
-            state.connections.values_mut().for_each(|it| it.doom(node, peer, told));
+            let reset_at = state.arrival_time(node, peer, self.clock.now());
+            state.connections.values_mut().for_each(|it| it.schedule_reset(node, peer, reset_at));
         }
     }
 
     /// Nothing gets from `node` to `peer` for so long. Without a peer, nothing gets to any node.
-    pub fn cut_one_way(&self, node: NodeId, peer: Option<NodeId>, lasts: Duration) {
+    pub fn cut_one_way(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         let mut state = self.state();
         for peer in state.peers(node, peer) {
             let until = state.cuts.entry((node, peer)).or_default();
-            *until = self.clock.now().after(lasts).max(*until);
+            *until = self.clock.now().after(duration).max(*until);
         }
     }
 
     /// The same in both directions.
-    pub fn cut(&self, node: NodeId, peer: Option<NodeId>, lasts: Duration) {
-        self.cut_one_way(node, peer, lasts);
+    pub fn cut(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
+        self.cut_one_way(node, peer, duration);
         let peers = self.state().peers(node, peer);
-        peers.into_iter().for_each(|peer| self.cut_one_way(peer, Some(node), lasts));
+        peers.into_iter().for_each(|peer| self.cut_one_way(peer, Some(node), duration));
     }
 
     /// The connections that `node` has now lose what it sends, and break after so long.
-    pub fn lose_answers(&self, node: NodeId, peer: Option<NodeId>, lasts: Duration) {
-        let (mut state, breaks) = (self.state(), self.clock.now().after(lasts));
+    pub fn drop_replies(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
+        let (mut state, reset_at) = (self.state(), self.clock.now().after(duration));
         for peer in state.peers(node, peer) {
-            state.connections.values_mut().for_each(|it| it.doom(node, peer, breaks));
+            state.connections.values_mut().for_each(|it| it.schedule_reset(node, peer, reset_at));
         }
     }
 
     /// The node reads slowly from all its connections for so long.
-    pub fn slow_down(&self, node: NodeId, lasts: Duration) {
+    pub fn slow_down(&self, node: NodeId, duration: Duration) {
         let mut state = self.state();
         let until = state.slow_readers.entry(node).or_default();
-        *until = self.clock.now().after(lasts).max(*until);
+        *until = self.clock.now().after(duration).max(*until);
     }
 
     /// Lets a packet cross.
-    async fn travel(&self, from: NodeId, to: NodeId) {
+    async fn transmit(&self, from: NodeId, to: NodeId) {
         let now = self.clock.now();
-        let arrival = self.state().arrival(from, to, now);
+        let arrival = self.state().arrival_time(from, to, now);
         self.clock.sleep(arrival.since(now)).await;
     }
 
@@ -126,15 +126,15 @@ impl Network {
 }
 
 impl State {
-    fn arrival(&self, from: NodeId, to: NodeId, sent: Moment) -> Moment {
+    fn arrival_time(&self, from: NodeId, to: NodeId, sent_at: Moment) -> Moment {
         let healed = self.cuts.get(&(from, to)).copied().unwrap_or_default();
-        sent.max(healed).after(self.latency)
+        sent_at.max(healed).after(self.latency)
     }
 
     /// The one that is named, or all other nodes.
-    fn peers(&self, node: NodeId, named: Option<NodeId>) -> BTreeSet<NodeId> {
+    fn peers(&self, node: NodeId, only: Option<NodeId>) -> BTreeSet<NodeId> {
         let others = (0..self.nodes).map(NodeId).filter(|other| *other != node);
-        others.filter(|other| named.is_none_or(|named| named == *other)).collect()
+        others.filter(|other| only.is_none_or(|only| only == *other)).collect()
     }
 }
 
@@ -144,12 +144,12 @@ impl Port {
         self,
         serve: impl Fn(Box<dyn ByteStream>, PublicKey),
     ) -> impl Future<Output = ()> {
-        let (listener, mut calls) = mpsc::unbounded_channel();
+        let (listener, mut incoming) = mpsc::unbounded_channel();
         self.network.state().listeners.insert(self.node, listener);
         async move {
-            while let Some(Call { dialer, accepted }) = calls.recv().await {
+            while let Some(PendingConnection { dialer, accepted }) = incoming.recv().await {
                 if self.is_alive() && dialer.is_alive() {
-                    let [far, near] = End::pair(&self.network, [dialer.node, self.node]);
+                    let [far, near] = Socket::pair(&self.network, [dialer.node, self.node]);
                     if accepted.send(far).is_ok() {
                         serve(Box::new(near), dialer.key);
                     }
@@ -159,26 +159,26 @@ impl Port {
     }
 
     fn is_alive(&self) -> bool {
-        self.network.state().living.get(&self.node) == Some(&self.key)
+        self.network.state().live_keys.get(&self.node) == Some(&self.key)
     }
 
     /// Takes two round trips, as TCP and TLS do. The machine answers the first, the process the second.
-    async fn dial(self, peer: NodeId, key: PublicKey) -> io::Result<End> {
+    async fn dial(self, peer: NodeId, key: PublicKey) -> io::Result<Socket> {
         let Self { network, node, .. } = self.clone();
-        network.travel(node, peer).await;
+        network.transmit(node, peer).await;
         // A dialer tries again until the way back is free, too. So it never gets an old refusal.
-        network.travel(peer, node).await;
+        network.transmit(peer, node).await;
         let listener = network.state().listeners.get(&peer).cloned();
         let listener = listener.ok_or(ErrorKind::ConnectionRefused)?;
-        if network.state().living.get(&peer) != Some(&key) {
+        if network.state().live_keys.get(&peer) != Some(&key) {
             return Err(io::Error::new(ErrorKind::InvalidData, "the peer has another key"));
         }
-        network.travel(node, peer).await;
+        network.transmit(node, peer).await;
         let (accepted, end) = oneshot::channel();
         // A call that nobody takes is dropped, which the next line notices.
-        let _ = listener.send(Call { dialer: self, accepted });
+        let _ = listener.send(PendingConnection { dialer: self, accepted });
         let end = end.await;
-        network.travel(peer, node).await;
+        network.transmit(peer, node).await;
         Ok(end.map_err(|_| ErrorKind::ConnectionReset)?)
     }
 }
@@ -213,24 +213,26 @@ mod tests {
     const KEY: PublicKey = PublicKey([1; 32]);
 
     /// Gives `test` the port of a dialer, its end of a connection and that of [`PEER`]. Tells how long the test took.
-    fn timed(test: impl AsyncFnOnce(Port, End, Box<dyn ByteStream>)) -> Duration {
+    fn timed(test: impl AsyncFnOnce(Port, Socket, Box<dyn ByteStream>)) -> Duration {
         let timeline = Timeline::default();
-        let clock = Clock::scenario(&timeline, Timestamp { unix_microseconds: 0 });
+        let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });
         let network = Network::new(clock.clone(), 2, LATENCY);
         LocalSet::new().block_on(&timeline.runtime().unwrap(), async {
             let (served, mut streams) = mpsc::unbounded_channel();
-            spawn_local(network.plug(PEER, KEY).listen(move |stream, _| drop(served.send(stream))));
-            let port = network.plug(NodeId(0), PublicKey([0; 32]));
+            spawn_local(
+                network.attach(PEER, KEY).listen(move |stream, _| drop(served.send(stream))),
+            );
+            let port = network.attach(NodeId(0), PublicKey([0; 32]));
             let near = port.clone().dial(PEER, KEY).await.unwrap();
-            let began = clock.now();
+            let started = clock.now();
             test(port, near, streams.recv().await.unwrap()).await;
-            clock.now().since(began)
+            clock.now().since(started)
         })
     }
 
     #[test]
-    fn a_cut_holds_back_one_direction_even_beyond_the_senders_end() {
-        let took = timed(async |port, mut near, mut far| {
+    fn one_way_cut_delivers_late_even_after_sender_closes() {
+        let elapsed = timed(async |port, mut near, mut far| {
             port.network.cut_one_way(port.node, Some(PEER), SECOND);
             near.write_all(b"late").await.unwrap();
             far.write_u8(7).await.unwrap();
@@ -241,39 +243,39 @@ mod tests {
             far.read_to_end(&mut read).await.unwrap();
             assert_eq!(read, b"late");
         });
-        assert_eq!(took, SECOND + LATENCY);
+        assert_eq!(elapsed, SECOND + LATENCY);
     }
 
     #[test]
-    fn a_request_arrives_and_the_connection_breaks_in_place_of_its_answer() {
-        let took = timed(async |port, mut near, mut far| {
-            port.network.lose_answers(PEER, None, SECOND);
+    fn lost_reply_resets_connection_after_request_arrives() {
+        let elapsed = timed(async |port, mut near, mut far| {
+            port.network.drop_replies(PEER, None, SECOND);
             near.write_u8(7).await.unwrap();
             assert_eq!(far.read_u8().await.unwrap(), 7);
             far.write_u8(8).await.unwrap();
             assert!(near.read_u8().await.is_err() && far.read_u8().await.is_err());
         });
-        assert_eq!(took, SECOND);
+        assert_eq!(elapsed, SECOND);
     }
 
     #[test]
-    fn a_slow_reader_holds_its_writer_up() {
-        let took = timed(async |port, mut near, mut far| {
+    fn slow_reader_applies_backpressure() {
+        let elapsed = timed(async |port, mut near, mut far| {
             port.network.slow_down(PEER, SECOND);
             spawn_local(async move { far.read_to_end(&mut vec![]).await });
             near.write_all(&[0; 100_000]).await.unwrap();
         });
-        assert!((SECOND..2 * SECOND).contains(&took), "{took:?}");
+        assert!((SECOND..2 * SECOND).contains(&elapsed), "{elapsed:?}");
     }
 
     #[test]
-    fn only_a_port_without_a_process_refuses() {
+    fn connection_is_refused_only_without_a_process() {
         timed(async |port, mut near, _far| {
-            let refusal = async |key| port.clone().dial(PEER, key).await.unwrap_err().kind();
-            assert_eq!(refusal(PublicKey([2; 32])).await, ErrorKind::InvalidData);
-            port.network.unplug(PEER);
+            let dial_error = async |key| port.clone().dial(PEER, key).await.unwrap_err().kind();
+            assert_eq!(dial_error(PublicKey([2; 32])).await, ErrorKind::InvalidData);
+            port.network.detach(PEER);
             assert!(near.read_u8().await.is_err());
-            assert_eq!(refusal(KEY).await, ErrorKind::ConnectionRefused);
+            assert_eq!(dial_error(KEY).await, ErrorKind::ConnectionRefused);
         });
     }
 }

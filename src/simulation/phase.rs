@@ -18,12 +18,12 @@ pub enum Phase {
     /// Something is set up for it in the background.
     SettingUp,
     /// It waits for changes.
-    Resting,
+    Idle,
 }
 
 impl Phase {
     pub const ALL: [Self; 5] =
-        [Self::Empty, Self::Opening, Self::Working, Self::SettingUp, Self::Resting];
+        [Self::Empty, Self::Opening, Self::Working, Self::SettingUp, Self::Idle];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -31,36 +31,36 @@ impl Phase {
             Self::Opening => "opening",
             Self::Working => "working",
             Self::SettingUp => "setting up",
-            Self::Resting => "resting",
+            Self::Idle => "resting",
         }
     }
 }
 
 /// The sessions of a node that run.
 #[derive(Debug, Default)]
-pub struct Phases(BTreeMap<SessionId, Activity>);
+pub struct PhaseTracker(BTreeMap<SessionId, Activity>);
 
 #[derive(Debug, Default)]
 struct Activity {
     quanta: u64,
-    is_out: bool,
+    is_running: bool,
     is_setting_up: bool,
 }
 
-impl Phases {
-    pub fn follow(&mut self, event: &Event) {
+impl PhaseTracker {
+    pub fn observe(&mut self, event: &Event) {
         match event {
             Event::SessionOpened { session, .. } => {
                 self.0.insert(*session, Activity::default());
             }
-            Event::QuantumStarted { session, .. } => self.of(session).is_out = true,
+            Event::QuantumStarted { session, .. } => self.activity_mut(session).is_running = true,
             Event::QuantumDone { session, .. } | Event::QuantumFailed { session, .. } => {
-                let activity = self.of(session);
-                (activity.is_out, activity.quanta) = (false, activity.quanta + 1);
+                let activity = self.activity_mut(session);
+                (activity.is_running, activity.quanta) = (false, activity.quanta + 1);
             }
-            Event::SetupStarted { session, .. } => self.of(session).is_setting_up = true,
+            Event::SetupStarted { session, .. } => self.activity_mut(session).is_setting_up = true,
             Event::SetupDone { session, .. } | Event::SetupFailed { session, .. } => {
-                self.of(session).is_setting_up = false;
+                self.activity_mut(session).is_setting_up = false;
             }
             Event::SessionEnded { session, .. } => {
                 self.0.remove(session);
@@ -69,20 +69,20 @@ impl Phases {
         }
     }
 
-    fn of(&mut self, session: &SessionId) -> &mut Activity {
+    fn activity_mut(&mut self, session: &SessionId) -> &mut Activity {
         self.0.entry(*session).or_default()
     }
 
     /// What its sessions are at, each once.
-    pub fn present(&self) -> BTreeSet<Phase> {
+    pub fn current(&self) -> BTreeSet<Phase> {
         if self.0.is_empty() {
             return BTreeSet::from([Phase::Empty]);
         }
         let phase = |activity: &Activity| match activity {
             Activity { quanta: 0, .. } => Phase::Opening,
-            Activity { is_out: true, .. } => Phase::Working,
+            Activity { is_running: true, .. } => Phase::Working,
             Activity { is_setting_up: true, .. } => Phase::SettingUp,
-            _ => Phase::Resting,
+            _ => Phase::Idle,
         };
         self.0.values().map(phase).collect()
     }

@@ -12,10 +12,10 @@ use crate::ids::NodeId;
 use crate::policy::durability::Durability;
 use crate::runtime::entropy::Entropy;
 use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::faults::{DrawnFaults, FaultKind, NodeFault};
-use crate::simulation::omission::beside_default;
-use crate::simulation::omission::is_default;
+use crate::simulation::faults::{FaultKind, NodeFault, RandomFaults};
 use crate::simulation::scenario_error::ScenarioError;
+use crate::simulation::serde_defaults::is_default;
+use crate::simulation::serde_defaults::serialize_non_default;
 use crate::simulation::session_plan::SessionPlan;
 use crate::simulation::system_plan::SystemPlan;
 
@@ -37,9 +37,9 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "is_default")]
     pub validators: bool,
     /// What each of them is.
-    #[serde(default, skip_serializing_if = "is_default", serialize_with = "beside_default")]
+    #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub node: NodePlan,
-    #[serde(default, skip_serializing_if = "is_default", serialize_with = "beside_default")]
+    #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub link: LinkPlan,
     /// May be absent where something is expected of the nodes themselves.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -49,10 +49,10 @@ pub struct Scenario {
     pub faults: Vec<NodeFault>,
     /// And what else, drawn from the seed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub random_faults: Option<DrawnFaults>,
+    pub random_faults: Option<RandomFaults>,
     /// Lies that are drawn from the seed. The first nodes tell them: as many as are fewer than a third.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub random_byzantine_faults: Option<DrawnFaults>,
+    pub random_byzantine_faults: Option<RandomFaults>,
     /// What happens in it, or does not. The world lasts until that is known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Vec<Expectation>,
@@ -180,18 +180,18 @@ impl Default for LinkPlan {
 
 impl LinkPlan {
     /// One of its latencies, for a number from 0 to 1.
-    pub fn draw(&self, part: f64) -> std::time::Duration {
-        let (least, most) = (self.latency_min.0, self.latency_max.0);
-        least + (most - least).mul_f64(part)
+    pub fn sample(&self, fraction: f64) -> std::time::Duration {
+        let (min, max) = (self.latency_min.0, self.latency_max.0);
+        min + (max - min).mul_f64(fraction)
     }
 }
 
 /// Nodes of one world.
-const NODES_MAX: u16 = 16;
+const MAX_NODES: u16 = 16;
 /// Sessions in one scenario.
-const SESSIONS_MAX: usize = 1_000;
+const MAX_SESSIONS: usize = 1_000;
 /// Faults that are drawn for one world.
-const DRAWN_MAX: u32 = 1_000;
+const MAX_RANDOM_FAULTS: u32 = 1_000;
 
 impl Scenario {
     /// Reads and checks a scenario.
@@ -200,16 +200,16 @@ impl Scenario {
     /// The first thing wrong with it.
     pub fn from_yaml(text: &str) -> Result<Self, ScenarioError> {
         let scenario: Self = serde_saphyr::from_str(text)?;
-        scenario.check()?;
+        scenario.validate()?;
         Ok(scenario)
     }
 
     /// Looks for the files that it names in `folder`, where it is itself.
     #[must_use]
-    pub fn in_folder(mut self, folder: &Path) -> Self {
+    pub fn with_base_dir(mut self, dir: &Path) -> Self {
         for session in &mut self.sessions {
             if let SystemPlan::File { path } = &mut session.system {
-                *path = folder.join(&*path);
+                *path = dir.join(&*path);
             }
         }
         self
@@ -228,18 +228,19 @@ impl Scenario {
 
     /// The world of one seed: its nodes and all its faults are planned, the faults in the order in which they strike.
     #[must_use]
-    pub fn drawn(&self, seed: u64) -> Self {
+    pub fn instantiate(&self, seed: u64) -> Self {
         let entropy = Entropy::seeded(seed, NodeId::default());
-        let nodes = entropy.stream("nodes").random_range(self.nodes..=self.nodes_max());
+        let nodes = entropy.stream("nodes").random_range(self.nodes..=self.node_limit());
         let mut faults = self.faults.clone();
-        if let Some(drawn) = self.random_faults {
-            let possible: Vec<_> = FaultKind::possible(nodes, self.node.store.is_some()).collect();
-            faults.extend(drawn.draw(nodes, &possible, &mut entropy.stream("faults")));
+        if let Some(instantiate) = self.random_faults {
+            let applicable: Vec<_> =
+                FaultKind::applicable(nodes, self.node.store.is_some()).collect();
+            faults.extend(instantiate.sample(nodes, &applicable, &mut entropy.stream("faults")));
         }
-        if let Some(drawn) = self.random_byzantine_faults {
-            faults.extend(drawn.draw(
+        if let Some(instantiate) = self.random_byzantine_faults {
+            faults.extend(instantiate.sample(
                 (nodes - 1) / 3,
-                &FaultKind::LIES,
+                &FaultKind::BYZANTINE,
                 &mut entropy.stream("lies"),
             ));
         }
@@ -254,81 +255,86 @@ impl Scenario {
         }
     }
 
-    fn nodes_max(&self) -> u16 {
+    fn node_limit(&self) -> u16 {
         self.max_nodes.unwrap_or(self.nodes)
     }
 
     /// What may befall the node.
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
         let planned = self.faults.iter().map(|fault| fault.kind);
-        let drawn = self
+        let random = self
             .random_faults
-            .map(|_| FaultKind::possible(self.nodes_max(), self.node.store.is_some()));
-        let lies = self.random_byzantine_faults.iter().flat_map(|_| FaultKind::LIES);
-        planned.chain(drawn.into_iter().flatten()).chain(lies).collect()
+            .map(|_| FaultKind::applicable(self.node_limit(), self.node.store.is_some()));
+        let byzantine = self.random_byzantine_faults.iter().flat_map(|_| FaultKind::BYZANTINE);
+        planned.chain(random.into_iter().flatten()).chain(byzantine).collect()
     }
 
-    fn check(&self) -> Result<(), ScenarioError> {
-        if !(1..=NODES_MAX).contains(&self.nodes) {
-            return Err(ScenarioError::Nodes { found: self.nodes, limit: NODES_MAX });
+    fn validate(&self) -> Result<(), ScenarioError> {
+        if !(1..=MAX_NODES).contains(&self.nodes) {
+            return Err(ScenarioError::NodeCount { found: self.nodes, limit: MAX_NODES });
         }
-        if !(self.nodes..=NODES_MAX).contains(&self.nodes_max()) {
-            let (found, least) = (self.nodes_max(), self.nodes);
-            return Err(ScenarioError::NodesAtMost { found, least, limit: NODES_MAX });
+        if !(self.nodes..=MAX_NODES).contains(&self.node_limit()) {
+            let (found, min) = (self.node_limit(), self.nodes);
+            return Err(ScenarioError::MaxNodes { found, min, limit: MAX_NODES });
         }
         let last = self.nodes - 1;
-        let of_sessions = self.sessions.iter().map(|session| {
+        let session_nodes = self.sessions.iter().map(|session| {
             let other = session.client.subscriber_node.max(session.client.sender_node);
             (format!("session `{}`", session.name), session.node.max(other.unwrap_or(0)))
         });
-        let of_faults = self.faults.iter().map(|fault| {
+        let fault_nodes = self.faults.iter().map(|fault| {
             (format!("the fault at {}", fault.at), fault.node.max(fault.peer.unwrap_or(0)))
         });
-        if let Some((member, node)) = of_sessions.chain(of_faults).find(|(_, node)| *node > last) {
-            return Err(ScenarioError::NoNode { member, node, last });
+        if let Some((field, node)) = session_nodes.chain(fault_nodes).find(|(_, node)| *node > last)
+        {
+            return Err(ScenarioError::UnknownNode { field, node, last });
         }
         let is_empty = self.sessions.is_empty() && self.expect.is_empty();
-        if is_empty || self.sessions.len() > SESSIONS_MAX {
+        if is_empty || self.sessions.len() > MAX_SESSIONS {
             let found = self.sessions.len();
-            return Err(ScenarioError::SessionCount { found, limit: SESSIONS_MAX });
+            return Err(ScenarioError::SessionCount { found, limit: MAX_SESSIONS });
         }
-        let is_sound = |workers| (1..=64).contains(&workers);
-        if !is_sound(self.node.workers) || !is_sound(self.node.heavy_workers) {
+        let is_valid = |workers| (1..=64).contains(&workers);
+        if !is_valid(self.node.workers) || !is_valid(self.node.heavy_workers) {
             return Err(ScenarioError::Workers);
         }
         if self.link.latency_min > self.link.latency_max {
             return Err(ScenarioError::Latency);
         }
-        self.faults.iter().try_for_each(|fault| self.check_fault(fault))?;
-        self.check_validators()?;
-        for (member, drawn) in [
+        self.faults.iter().try_for_each(|fault| self.validate_fault(fault))?;
+        self.validate_validators()?;
+        for (field, random) in [
             ("random_faults", self.random_faults),
             ("random_byzantine_faults", self.random_byzantine_faults),
         ] {
-            if let Some(DrawnFaults { max_count: found, .. }) = drawn
-                && !(1..=DRAWN_MAX).contains(&found)
+            if let Some(RandomFaults { max_count: found, .. }) = random
+                && !(1..=MAX_RANDOM_FAULTS).contains(&found)
             {
-                return Err(ScenarioError::DrawnFaults { member, found, limit: DRAWN_MAX });
+                return Err(ScenarioError::RandomFaultCount {
+                    field,
+                    found,
+                    limit: MAX_RANDOM_FAULTS,
+                });
             }
         }
         let mut names = BTreeSet::new();
         for session in &self.sessions {
             if !names.insert(session.name.as_str()) {
-                return Err(ScenarioError::RepeatedName { name: session.name.clone() });
+                return Err(ScenarioError::DuplicateName { name: session.name.clone() });
             }
             session.solve_options()?;
-            session.check_costs()?;
-            session.check_agents()?;
-            session.check_client()?;
+            session.validate_costs()?;
+            session.validate_agents()?;
+            session.validate_client()?;
         }
         Ok(())
     }
 
-    fn check_validators(&self) -> Result<(), ScenarioError> {
-        if self.fault_kinds().into_iter().any(FaultKind::is_lie)
+    fn validate_validators(&self) -> Result<(), ScenarioError> {
+        if self.fault_kinds().into_iter().any(FaultKind::is_byzantine)
             && !(self.validators && self.nodes >= 4)
         {
-            return Err(ScenarioError::Lies);
+            return Err(ScenarioError::Byzantine);
         }
         if self.validators && (self.nodes == 1 || self.node.store.is_none()) {
             return Err(ScenarioError::Validators);
@@ -340,13 +346,13 @@ impl Scenario {
         }
     }
 
-    fn check_fault(&self, fault: &NodeFault) -> Result<(), ScenarioError> {
+    fn validate_fault(&self, fault: &NodeFault) -> Result<(), ScenarioError> {
         let (NodeFault { node, kind, peer, .. }, has_store) = (*fault, self.node.store.is_some());
-        if kind.is_of_store() && !has_store {
-            return Err(ScenarioError::NoStore);
+        if kind.needs_store() && !has_store {
+            return Err(ScenarioError::NeedsStore);
         }
-        if kind.is_of_swarm() && (self.nodes == 1 || !has_store) {
-            return Err(ScenarioError::NoSwarm { kind: kind.as_str() });
+        if kind.needs_cluster() && (self.nodes == 1 || !has_store) {
+            return Err(ScenarioError::NeedsCluster { kind: kind.as_str() });
         }
         match peer.filter(|peer| *peer == node || !kind.has_peer()) {
             Some(peer) => Err(ScenarioError::Peer { kind: kind.as_str(), node, peer }),
@@ -359,7 +365,7 @@ impl Scenario {
 mod tests {
     use super::*;
 
-    const SOUND: &str = "
+    const VALID: &str = "
 name: two sessions
 time_limit: 2 s
 sessions:
@@ -370,26 +376,27 @@ sessions:
 ";
 
     fn check(change: (&str, &str), expected: &str) {
-        let text = SOUND.replace(change.0, change.1);
-        assert_ne!(text, SOUND);
+        let text = VALID.replace(change.0, change.1);
+        assert_ne!(text, VALID);
         let error = Scenario::from_yaml(&text).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 
     #[test]
-    fn a_scenario_is_read_with_its_defaults() {
-        let scenario = Scenario::from_yaml(SOUND).unwrap();
+    fn parses_with_defaults() {
+        let scenario = Scenario::from_yaml(VALID).unwrap();
         assert_eq!(scenario.sessions[0].system, SystemPlan::Poisson2d { side: 8 });
         assert_eq!(scenario.node, NodePlan::default());
     }
 
     #[test]
-    fn a_scenario_that_is_written_is_read_again() {
+    fn yaml_round_trips() {
         let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
         let files = std::fs::read_dir(shipped).unwrap().map(|file| file.unwrap().path());
-        let files = files.filter(|path| path.extension().is_some_and(|end| end == "yaml"));
+        let files =
+            files.filter(|path| path.extension().is_some_and(|extension| extension == "yaml"));
         let texts = files.map(|path| std::fs::read_to_string(path).unwrap());
-        for text in texts.chain([SOUND.to_owned()]) {
+        for text in texts.chain([VALID.to_owned()]) {
             let scenario = Scenario::from_yaml(&text).unwrap();
             let written = scenario.to_yaml();
             assert_eq!(Scenario::from_yaml(&written).unwrap(), scenario, "{written}");
@@ -397,7 +404,7 @@ sessions:
     }
 
     #[test]
-    fn faults_are_named() {
+    fn errors_name_the_invalid_field() {
         check(("method: cg", "method: newton"), "session `grid`: `newton` is not one of");
         check(
             ("method: cg", "tolerance: 2"),
@@ -415,7 +422,7 @@ sessions:
     }
 
     #[test]
-    fn a_fault_of_form_has_its_line() {
+    fn parse_error_has_line_number() {
         check(("opens_at: 1 ms", "opens_at: soon"), "line 8");
     }
 }

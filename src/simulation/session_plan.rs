@@ -7,15 +7,15 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{FaultPlace, MemoryFault, XPartialMax};
+use weir_solver::advanced::{FaultTarget, MemoryFault, PartialXLimit};
 use weir_solver::{MethodName, Options, PreconditionerName};
 
-use crate::policy::announcing::UpdateEvery;
+use crate::policy::publish_interval::UpdateEvery;
 use crate::protocol::stream_options::StreamOptions;
 use crate::simulation::agents_plan::AgentsPlan;
 use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::omission::{beside_default, is_default};
 use crate::simulation::scenario_error::ScenarioError;
+use crate::simulation::serde_defaults::{is_default, serialize_non_default};
 use crate::simulation::system_plan::SystemPlan;
 
 /// A session and the client that opens it and listens.
@@ -46,7 +46,7 @@ pub struct SessionPlan {
     /// Iterations between checks of its states, to begin with; 0 for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification_interval: Option<u64>,
-    #[serde(default, skip_serializing_if = "is_default", serialize_with = "beside_default")]
+    #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub client: ClientPlan,
     /// Whether it mends itself; it does unless told not to.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,7 +56,7 @@ pub struct SessionPlan {
     pub damping: Option<f64>,
     /// Numbers in the session's memory that become others.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub memory_faults: Vec<FaultPlan>,
+    pub memory_faults: Vec<MemoryFaultPlan>,
     /// Makes the session live: its client sends changes, and leaves when the last one is worked in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub costs: Option<CostsPlan>,
@@ -68,9 +68,9 @@ pub struct SessionPlan {
 /// A number in a session's memory that becomes another one, with the first quantum that begins after `at`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct FaultPlan {
+pub struct MemoryFaultPlan {
     pub at: ScenarioDuration,
-    pub target: FaultPlacePlan,
+    pub target: FaultTargetPlan,
     #[serde(default)]
     pub row: usize,
     /// Is added to the number.
@@ -80,7 +80,7 @@ pub struct FaultPlan {
 /// Which number of the row is altered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum FaultPlacePlan {
+pub enum FaultTargetPlan {
     /// Its entry of `x`.
     Solution,
     /// Its first entry of `A`.
@@ -89,14 +89,14 @@ pub enum FaultPlacePlan {
     Cost,
 }
 
-impl From<FaultPlan> for MemoryFault {
-    fn from(plan: FaultPlan) -> Self {
+impl From<MemoryFaultPlan> for MemoryFault {
+    fn from(plan: MemoryFaultPlan) -> Self {
         let target = match plan.target {
-            FaultPlacePlan::Solution => FaultPlace::Solution,
-            FaultPlacePlan::Matrix => FaultPlace::Matrix,
-            FaultPlacePlan::Cost => FaultPlace::Cost,
+            FaultTargetPlan::Solution => FaultTarget::Solution,
+            FaultTargetPlan::Matrix => FaultTarget::Matrix,
+            FaultTargetPlan::Cost => FaultTarget::Rhs,
         };
-        Self { place: target, row: plan.row, by: plan.delta }
+        Self { target, row: plan.row, delta: plan.delta }
     }
 }
 
@@ -140,13 +140,13 @@ pub struct CostsPlan {
 impl CostsPlan {
     /// One of the storms that this may be. Entries of `A` keep to their magnitude: what makes a system
     /// unsolvable is for a scenario to say.
-    pub(super) fn draw(self, draws: &mut ChaCha8Rng) -> Self {
-        let pace = 2_f64.powi(draws.random_range(-3..=1));
-        let burst = if draws.random() { draws.random_range(2..=16) } else { self.burst };
-        let hot_rows = if draws.random() { draws.random_range(1..=4) } else { self.hot_rows };
-        let stale_every = if draws.random() { draws.random_range(2..=8) } else { self.stale_every };
-        let is_wide = draws.random() && self.entries == 0;
-        let decades = if is_wide { draws.random_range(1.0..8.0) } else { self.decades };
+    pub(super) fn randomize(self, rng: &mut ChaCha8Rng) -> Self {
+        let pace = 2_f64.powi(rng.random_range(-3..=1));
+        let burst = if rng.random() { rng.random_range(2..=16) } else { self.burst };
+        let hot_rows = if rng.random() { rng.random_range(1..=4) } else { self.hot_rows };
+        let stale_every = if rng.random() { rng.random_range(2..=8) } else { self.stale_every };
+        let is_wide = rng.random() && self.entries == 0;
+        let decades = if is_wide { rng.random_range(1.0..8.0) } else { self.decades };
         let every = ScenarioDuration(self.every.0.mul_f64(pace));
         Self { every, burst, hot_rows, stale_every, decades, ..self }
     }
@@ -192,20 +192,20 @@ pub struct ClientPlan {
 const LINGER: std::time::Duration = std::time::Duration::from_secs(600);
 
 /// Edits in one update of a scenario, and updates in all.
-const EDITS_MAX: u32 = 100_000;
-const UPDATES_MAX: u64 = 1_000_000;
+const MAX_EDITS: u32 = 100_000;
+const MAX_UPDATES: u64 = 1_000_000;
 
 /// Beyond it a change may be no number.
-const DECADES_MAX: f64 = 100.0;
+const MAX_DECADES: f64 = 100.0;
 
 impl SessionPlan {
-    pub(super) fn check_client(&self) -> Result<(), ScenarioError> {
+    pub(super) fn validate_client(&self) -> Result<(), ScenarioError> {
         let ClientPlan { subscriber_node, sender_node, load_balanced, reconnects_after, .. } =
             self.client;
-        let moves = load_balanced || subscriber_node.or(sender_node).is_some();
-        let sends_unnamed = self.costs.is_some_and(|costs| costs.unkeyed_every > 0);
-        match (moves || sends_unnamed) && reconnects_after.is_none() {
-            true => Err(ScenarioError::NoReturn { session: self.name.clone() }),
+        let changes_node = load_balanced || subscriber_node.or(sender_node).is_some();
+        let sends_unkeyed = self.costs.is_some_and(|costs| costs.unkeyed_every > 0);
+        match (changes_node || sends_unkeyed) && reconnects_after.is_none() {
+            true => Err(ScenarioError::NeedsReconnect { session: self.name.clone() }),
             false => Ok(()),
         }
     }
@@ -220,28 +220,33 @@ impl SessionPlan {
             })
     }
 
-    pub(super) fn check_agents(&self) -> Result<(), ScenarioError> {
-        let lack = self.agents.as_ref().and_then(|agents| match self.client.reconnects_after {
-            _ if self.costs.is_some() => Some("a session without `costs`"),
-            None => Some("client.reconnects_after"),
-            Some(_) => agents.lack(),
-        });
-        lack.map_or(Ok(()), |lack| Err(ScenarioError::Agents { session: self.name.clone(), lack }))
+    pub(super) fn validate_agents(&self) -> Result<(), ScenarioError> {
+        let requirement =
+            self.agents.as_ref().and_then(|agents| match self.client.reconnects_after {
+                _ if self.costs.is_some() => Some("a session without `costs`"),
+                None => Some("client.reconnects_after"),
+                Some(_) => agents.unmet_requirement(),
+            });
+        requirement.map_or(Ok(()), |requirement| {
+            Err(ScenarioError::Agents { session: self.name.clone(), requirement })
+        })
     }
 
-    pub(super) fn check_costs(&self) -> Result<(), ScenarioError> {
+    pub(super) fn validate_costs(&self) -> Result<(), ScenarioError> {
         let Some(costs) = self.costs else { return Ok(()) };
-        let fault = |member, expected| {
-            Err(ScenarioError::Costs { session: self.name.clone(), member, expected })
+        let invalid = |field, expected| {
+            Err(ScenarioError::Costs { session: self.name.clone(), field, expected })
         };
         match () {
-            () if !(1..=UPDATES_MAX).contains(&costs.updates) => fault("updates", "1 to 1,000,000"),
-            () if costs.costs > EDITS_MAX || costs.entries > EDITS_MAX => {
-                fault("costs and costs.entries", "at most 100,000")
+            () if !(1..=MAX_UPDATES).contains(&costs.updates) => {
+                invalid("updates", "1 to 1,000,000")
             }
-            () if !costs.magnitude.is_finite() => fault("magnitude", "a finite number"),
-            () if !(0.0..=DECADES_MAX).contains(&costs.decades) => fault("decades", "0 to 100"),
-            () if costs.burst == 0 => fault("burst", "at least 1"),
+            () if costs.costs > MAX_EDITS || costs.entries > MAX_EDITS => {
+                invalid("costs and costs.entries", "at most 100,000")
+            }
+            () if !costs.magnitude.is_finite() => invalid("magnitude", "a finite number"),
+            () if !(0.0..=MAX_DECADES).contains(&costs.decades) => invalid("decades", "0 to 100"),
+            () if costs.burst == 0 => invalid("burst", "at least 1"),
             () => Ok(()),
         }
     }
@@ -251,12 +256,12 @@ impl SessionPlan {
     /// # Errors
     /// The first name or value that is wrong.
     pub fn solve_options(&self) -> Result<Options, ScenarioError> {
-        let name = |fault| ScenarioError::Name { session: self.name.clone(), fault };
+        let name_error = |error| ScenarioError::Name { session: self.name.clone(), error };
         let preconditioner: Option<PreconditionerName> =
-            self.preconditioner.as_deref().map(str::parse).transpose().map_err(name)?;
+            self.preconditioner.as_deref().map(str::parse).transpose().map_err(name_error)?;
         let defaults = Options::default();
         let options = Options {
-            method: self.method.parse().map_err(name)?,
+            method: self.method.parse().map_err(name_error)?,
             preconditioner,
             tolerance: self.tolerance(),
             update_tolerance: self.update_tolerance.unwrap_or(defaults.update_tolerance),
@@ -265,8 +270,8 @@ impl SessionPlan {
             auto_correction: self.auto_correction.unwrap_or(true),
             ..defaults
         };
-        match options.faults().into_iter().next() {
-            Some(fault) => Err(ScenarioError::Option { session: self.name.clone(), fault }),
+        match options.errors().into_iter().next() {
+            Some(error) => Err(ScenarioError::Option { session: self.name.clone(), error }),
             None => Ok(options),
         }
     }
@@ -284,7 +289,7 @@ impl SessionPlan {
             verification_enabled: interval != Some(None),
             verification_interval: interval.flatten().unwrap_or(defaults.verification_interval),
             time_budget: self.time_budget.map(|budget| budget.0),
-            max_x_partial_entries: XPartialMax::AtMost(4),
+            max_x_partial_entries: PartialXLimit::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             live: self.costs.is_some() || self.agents.is_some(),
             cost_aggregation: self

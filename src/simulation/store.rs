@@ -17,8 +17,8 @@ use crate::policy::roster::{Roster, RosterChange};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{
-    KeptSession, NodeAddress, Peer, Renewal, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
-    all_unkept,
+    AcquireOutcome, LeaseRenewal, NodeAddress, Peer, Storage, StorageError, StorageWrite,
+    StoredSession, WriteFailures, fail_all,
 };
 
 /// A store that outlasts the processes which write to it; clones are the same one.
@@ -28,10 +28,10 @@ pub struct Store(Arc<Mutex<Contents>>);
 #[derive(Debug)]
 struct Contents {
     clock: Clock,
-    draws: ChaCha8Rng,
+    rng: ChaCha8Rng,
     /// Where nodes share it.
     lease: Option<Duration>,
-    sessions: BTreeMap<SessionId, Kept>,
+    sessions: BTreeMap<SessionId, SessionEntry>,
     leases: BTreeMap<NodeId, Lease>,
     rosters: BTreeMap<Tenant, Roster>,
     /// Who may write for each node: the processes before it are dead.
@@ -39,31 +39,31 @@ struct Contents {
     /// Those that are on their way, and those that it could still lose; oldest first.
     commits: Vec<Commit>,
     latency: Duration,
-    ailments: BTreeMap<NodeId, Ailment>,
+    outages: BTreeMap<NodeId, Outage>,
     /// How often it has lost something. All connections to it break then.
-    losses: u64,
+    loss_count: u64,
     /// Sessions of which it has lost something that was not written again.
     lost: BTreeMap<SessionId, Loss>,
     /// Those that others have gone on with before that could be.
-    gone_for_good: BTreeSet<SessionId>,
+    unrecoverable: BTreeSet<SessionId>,
     /// Nodes of which a worker has failed with a solve in hand: what it had in memory may be gone.
-    forgetful: BTreeSet<NodeId>,
+    failed_worker_nodes: BTreeSet<NodeId>,
     /// When it has last answered each process.
-    answered: BTreeMap<Writer, Moment>,
+    last_reply_at: BTreeMap<Writer, Moment>,
 }
 
 /// Who could write a session again.
 #[derive(Debug, Clone, Copy)]
 struct Loss {
-    life: u64,
+    epoch: u64,
     owner: Writer,
     /// When it first had an answer since.
-    told: Option<Moment>,
+    first_reply_at: Option<Moment>,
 }
 
 /// What ails the way of a node to the store, and until when.
 #[derive(Debug, Clone, Copy, Default)]
-struct Ailment {
+struct Outage {
     down_since: Moment,
     down_until: Moment,
     slow_until: Moment,
@@ -95,16 +95,16 @@ impl Writer {
 }
 
 /// Has what its owner has released.
-const NOBODY: Writer = Writer { node: NodeId(u16::MAX), process: 0 };
+const NO_OWNER: Writer = Writer { node: NodeId(u16::MAX), process: 0 };
 
 #[derive(Debug, Clone)]
-struct Kept {
+struct SessionEntry {
     /// The fencing token.
-    life: u64,
+    epoch: u64,
     owner: Writer,
     /// How often it was written to in this life.
     writes: u64,
-    session: Arc<Vec<u8>>,
+    snapshot: Arc<Vec<u8>>,
     updates: BTreeMap<u64, Arc<Vec<u8>>>,
     has_ended: bool,
     /// A bit of it is not what was written.
@@ -114,20 +114,20 @@ struct Kept {
 #[derive(Debug)]
 struct Commit {
     node: NodeId,
-    done: Moment,
+    completes_at: Moment,
     /// What stood where it wrote.
-    before: Vec<(SessionId, Option<Kept>)>,
+    undo: Vec<(SessionId, Option<SessionEntry>)>,
     /// The losses that it has made good.
-    mended: BTreeMap<SessionId, Loss>,
+    repaired: BTreeMap<SessionId, Loss>,
 }
 
 /// What happens to a record that is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
     /// One bit of it becomes another.
-    Bit,
+    BitFlip,
     /// Its end is lost.
-    End,
+    Truncation,
 }
 
 /// The store as one process has it.
@@ -136,43 +136,38 @@ pub struct MountedStore {
     store: Store,
     writer: Writer,
     /// The life that it writes for, and how often it has written there.
-    held: BTreeMap<SessionId, (u64, u64)>,
+    owned: BTreeMap<SessionId, (u64, u64)>,
     losses_seen: u64,
-    answers_after: Duration,
+    commit_latency: Duration,
 }
 
 /// An owner that is reached for so long writes again what the store has lost.
-const REWRITING: Duration = Duration::from_millis(200);
+const REWRITE_TIME: Duration = Duration::from_millis(200);
 
 /// What a store may lose that says it has it.
-pub const UNSAVED: Duration = Duration::from_millis(100);
+pub const LOSS_WINDOW: Duration = Duration::from_millis(100);
 
 /// Where the clients of a node reach it.
-pub fn address_of(node: NodeId) -> SocketAddr {
+pub fn socket_address(node: NodeId) -> SocketAddr {
     let [high, low] = node.0.to_be_bytes();
     (Ipv4Addr::new(10, 0, high, low + 1), 3000).into()
 }
 
-fn reached_at(node: NodeId) -> NodeAddress {
-    NodeAddress { socket: address_of(node), is_encrypted: false }
+fn node_address(node: NodeId) -> NodeAddress {
+    NodeAddress { socket: socket_address(node), is_encrypted: false }
 }
 
 /// The node of such an address.
 pub fn node_at(address: SocketAddr) -> Option<NodeId> {
-    (0..=u16::from(u8::MAX)).map(NodeId).find(|node| address_of(*node) == address)
+    (0..=u16::from(u8::MAX)).map(NodeId).find(|node| socket_address(*node) == address)
 }
 
 impl Store {
     /// With a `lease` nodes share it.
-    pub fn new(
-        clock: Clock,
-        draws: ChaCha8Rng,
-        latency: Duration,
-        lease: Option<Duration>,
-    ) -> Self {
+    pub fn new(clock: Clock, rng: ChaCha8Rng, latency: Duration, lease: Option<Duration>) -> Self {
         Self(Arc::new(Mutex::new(Contents {
             clock,
-            draws,
+            rng,
             lease,
             sessions: BTreeMap::new(),
             leases: BTreeMap::new(),
@@ -180,12 +175,12 @@ impl Store {
             processes: BTreeMap::new(),
             commits: vec![],
             latency,
-            ailments: BTreeMap::new(),
-            losses: 0,
+            outages: BTreeMap::new(),
+            loss_count: 0,
             lost: BTreeMap::new(),
-            gone_for_good: BTreeSet::new(),
-            forgetful: BTreeSet::new(),
-            answered: BTreeMap::new(),
+            unrecoverable: BTreeSet::new(),
+            failed_worker_nodes: BTreeSet::new(),
+            last_reply_at: BTreeMap::new(),
         })))
     }
 
@@ -200,109 +195,110 @@ impl Store {
         let process = contents.processes.entry(node).or_default();
         *process += 1;
         let writer = Writer { node, process: *process };
-        let (held, losses_seen) = (BTreeMap::new(), contents.losses);
+        let (owned, losses_seen) = (BTreeMap::new(), contents.loss_count);
         drop(contents);
-        let (store, answers_after) = (self.clone(), Duration::ZERO);
-        MountedStore { store, writer, held, losses_seen, answers_after }
+        let (store, commit_latency) = (self.clone(), Duration::ZERO);
+        MountedStore { store, writer, owned, losses_seen, commit_latency }
     }
 
     /// The process that writes for a node has died.
     pub fn unmount(&self, node: NodeId) {
-        self.contents().lose_process(node);
+        self.contents().kill_process(node);
     }
 
     /// Takes and gives nothing to a node for so long.
-    pub fn fail_for(&self, node: NodeId, lasts: Duration) {
+    pub fn fail_for(&self, node: NodeId, duration: Duration) {
         let mut contents = self.contents();
         let now = contents.clock.now();
-        let ailment = contents.ailments.entry(node).or_default();
-        if ailment.down_until <= now {
-            ailment.down_since = now;
+        let outage = contents.outages.entry(node).or_default();
+        if outage.down_until <= now {
+            outage.down_since = now;
         }
-        ailment.down_until = ailment.down_until.max(now.after(lasts));
+        outage.down_until = outage.down_until.max(now.after(duration));
     }
 
     /// In which life it has a session: who writes for an earlier one is no owner any more.
-    pub fn life_of(&self, session: SessionId) -> Option<u64> {
-        self.contents().sessions.get(&session).map(|kept| kept.life)
+    pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
+        self.contents().sessions.get(&session).map(|entry| entry.epoch)
     }
 
     /// Since when a node has got no answer.
-    pub fn silent_since(&self, node: NodeId) -> Option<Moment> {
+    pub fn unreachable_since(&self, node: NodeId) -> Option<Moment> {
         let contents = self.contents();
-        let ailment = contents.ailments.get(&node)?;
-        (contents.clock.now() < ailment.down_until).then_some(ailment.down_since)
+        let outage = contents.outages.get(&node)?;
+        (contents.clock.now() < outage.down_until).then_some(outage.down_since)
     }
 
     /// Needs so much longer for the commits of a node, for so long.
-    pub fn slow_down_for(&self, node: NodeId, lasts: Duration, latency: Duration) {
+    pub fn slow_down_for(&self, node: NodeId, duration: Duration, latency: Duration) {
         let mut contents = self.contents();
         let now = contents.clock.now();
-        let ailment = contents.ailments.entry(node).or_default();
-        ailment.slow_until = ailment.slow_until.max(now.after(lasts));
-        ailment.slow_latency = latency;
+        let outage = contents.outages.entry(node).or_default();
+        outage.slow_until = outage.slow_until.max(now.after(duration));
+        outage.slow_latency = latency;
     }
 
     /// A worker of the node fails with a solve in hand.
-    pub fn note_worker_failure(&self, node: NodeId) {
-        self.contents().forgetful.insert(node);
+    pub fn record_worker_failure(&self, node: NodeId) {
+        self.contents().failed_worker_nodes.insert(node);
     }
 
     /// Loses what was written last.
     pub fn lose_latest(&self) {
         let mut contents = self.contents();
         let now = contents.clock.now();
-        contents.commits.retain(|commit| commit.done.after(UNSAVED) > now);
+        contents.commits.retain(|commit| commit.completes_at.after(LOSS_WINDOW) > now);
         for commit in std::mem::take(&mut contents.commits).into_iter().rev() {
-            for (session, before) in commit.before {
-                contents.note_loss(session);
+            for (session, before) in commit.undo {
+                contents.record_loss(session);
                 contents.put(session, before);
             }
         }
-        contents.losses += 1;
+        contents.loss_count += 1;
     }
 
     /// Loses all that it has.
     pub fn lose_all(&self) {
         let mut contents = self.contents();
         let sessions: Vec<SessionId> = contents.sessions.keys().copied().collect();
-        sessions.into_iter().for_each(|session| contents.note_loss(session));
+        sessions.into_iter().for_each(|session| contents.record_loss(session));
         contents.sessions.clear();
         contents.leases.clear();
         contents.rosters.clear();
         contents.commits.clear();
-        contents.losses += 1;
+        contents.loss_count += 1;
     }
 
     /// Damages a record of some session; whether anything is kept.
     pub fn damage(&self, damage: Damage) -> bool {
         let mut contents = self.contents();
-        let Contents { draws, sessions, .. } = &mut *contents;
-        let mut kept: Vec<&mut Kept> = sessions.values_mut().filter(|it| !it.has_ended).collect();
-        if kept.is_empty() {
+        let Contents { rng, sessions, .. } = &mut *contents;
+        let mut entry: Vec<&mut SessionEntry> =
+            sessions.values_mut().filter(|it| !it.has_ended).collect();
+        if entry.is_empty() {
             return false;
         }
-        let at = draws.random_range(0..kept.len());
-        let kept = &mut kept[at];
-        let records = 1 + kept.updates.len();
-        let record = match draws.random_range(0..records) {
-            0 => &mut kept.session,
-            number => kept.updates.values_mut().nth(number - 1).expect("there are more"),
+        let index = rng.random_range(0..entry.len());
+        let entry = &mut entry[index];
+        let records = 1 + entry.updates.len();
+        let record = match rng.random_range(0..records) {
+            0 => &mut entry.snapshot,
+            number => entry.updates.values_mut().nth(number - 1).expect("there are more"),
         };
         if record.is_empty() {
             return false;
         }
         match damage {
-            Damage::Bit => {
-                let bit = draws.random_range(0..8 * record.len());
+            Damage::BitFlip => {
+                let bit = rng.random_range(0..8 * record.len());
                 Arc::make_mut(record)[bit / 8] ^= 1 << (bit % 8);
             }
-            Damage::End => {
-                let left = draws.random_range(1..record.len().max(2));
-                Arc::make_mut(record).truncate(left);
+            Damage::Truncation => {
+                let length = rng.random_range(1..record.len().max(2));
+                Arc::make_mut(record).truncate(length);
             }
         }
-        kept.is_damaged = true;
+        entry.is_damaged = true;
         true
     }
 
@@ -311,14 +307,14 @@ impl Store {
     pub fn may_have_lost(&self, session: SessionId) -> bool {
         let contents = self.contents();
         contents.is_lost(session)
-            || contents.gone_for_good.contains(&session)
-            || contents.sessions.get(&session).is_some_and(|kept| kept.is_damaged)
+            || contents.unrecoverable.contains(&session)
+            || contents.sessions.get(&session).is_some_and(|entry| entry.is_damaged)
     }
 
     /// Sessions of which anything is kept that could go on.
-    pub fn sessions_kept(&self) -> usize {
+    pub fn stored_session_count(&self) -> usize {
         let contents = self.contents();
-        contents.sessions.values().filter(|kept| !kept.is_damaged && !kept.has_ended).count()
+        contents.sessions.values().filter(|entry| !entry.is_damaged && !entry.has_ended).count()
     }
 
     fn contents(&self) -> MutexGuard<'_, Contents> {
@@ -327,109 +323,115 @@ impl Store {
 }
 
 impl Contents {
-    fn lose_process(&mut self, node: NodeId) {
+    fn kill_process(&mut self, node: NodeId) {
         *self.processes.entry(node).or_default() += 1;
         let now = self.clock.now();
-        let is_under_way = |commit: &Commit| commit.node == node && commit.done > now;
-        let under_way = self.commits.iter().filter(|commit| is_under_way(commit)).count();
-        let made = if under_way == 0 { 0 } else { self.draws.random_range(0..=under_way) };
-        let undone: Vec<Commit> =
-            self.commits.extract_if(.., |commit| is_under_way(commit)).skip(made).collect();
-        for commit in undone.into_iter().rev() {
-            self.lost.extend(commit.mended);
-            for (session, before) in commit.before {
+        let is_in_flight = |commit: &Commit| commit.node == node && commit.completes_at > now;
+        let in_flight = self.commits.iter().filter(|commit| is_in_flight(commit)).count();
+        let surviving = if in_flight == 0 { 0 } else { self.rng.random_range(0..=in_flight) };
+        let rolled_back: Vec<Commit> =
+            self.commits.extract_if(.., |commit| is_in_flight(commit)).skip(surviving).collect();
+        for commit in rolled_back.into_iter().rev() {
+            self.lost.extend(commit.repaired);
+            for (session, before) in commit.undo {
                 self.put(session, before);
             }
         }
     }
 
-    fn put(&mut self, session: SessionId, kept: Option<Kept>) {
-        match kept {
-            Some(kept) => self.sessions.insert(session, kept),
+    fn put(&mut self, session: SessionId, entry: Option<SessionEntry>) {
+        match entry {
+            Some(entry) => self.sessions.insert(session, entry),
             None => self.sessions.remove(&session),
         };
     }
 
     /// Its last owner alone can write again what is lost.
-    fn note_loss(&mut self, session: SessionId) {
-        let Some(kept) = self.sessions.get(&session).filter(|kept| !kept.has_ended) else { return };
-        if kept.updates.contains_key(&u64::MAX) {
+    fn record_loss(&mut self, session: SessionId) {
+        let Some(entry) = self.sessions.get(&session).filter(|entry| !entry.has_ended) else {
+            return;
+        };
+        if entry.updates.contains_key(&u64::MAX) {
             // It was closed, and nobody has it in memory.
-            self.gone_for_good.insert(session);
+            self.unrecoverable.insert(session);
         }
-        let loss = Loss { life: kept.life, owner: kept.owner, told: None };
-        let known = self.lost.entry(session).or_insert(loss);
-        if known.life <= loss.life {
-            *known = loss;
+        let loss = Loss { epoch: entry.epoch, owner: entry.owner, first_reply_at: None };
+        let existing = self.lost.entry(session).or_insert(loss);
+        if existing.epoch <= loss.epoch {
+            *existing = loss;
         }
     }
 
     /// Whether it has lost something of a session whose owner is away and had no time to write it again.
     fn is_lost(&self, session: SessionId) -> bool {
-        let Some(Loss { owner, told, .. }) = self.lost.get(&session) else { return false };
-        let answered = self.answered.get(owner).copied().unwrap_or_default();
-        let had_time = told.is_some_and(|told| answered >= told.after(REWRITING));
-        let is_silent = self.clock.now() >= answered.after(self.lease.unwrap_or_default());
+        let Some(Loss { owner, first_reply_at, .. }) = self.lost.get(&session) else {
+            return false;
+        };
+        let last_reply_at = self.last_reply_at.get(owner).copied().unwrap_or_default();
+        let had_time = first_reply_at
+            .is_some_and(|first_reply_at| last_reply_at >= first_reply_at.after(REWRITE_TIME));
+        let is_silent = self.clock.now() >= last_reply_at.after(self.lease.unwrap_or_default());
         let is_away = is_silent || self.processes.get(&owner.node) != Some(&owner.process);
-        is_away && !had_time || self.forgetful.contains(&owner.node)
+        is_away && !had_time || self.failed_worker_nodes.contains(&owner.node)
     }
 
     /// Whether `writer` lives, and the store answers it.
-    fn check(&mut self, writer: Writer) -> Result<(), StorageFault> {
+    fn check_access(&mut self, writer: Writer) -> Result<(), StorageError> {
         let now = self.clock.now();
-        let is_down = |ailment: &Ailment| now < ailment.down_until;
+        let is_down = |outage: &Outage| now < outage.down_until;
         match () {
             () if self.processes.get(&writer.node) != Some(&writer.process) => {
-                Err(StorageFault::new("the process is dead"))
+                Err(StorageError::new("the process is dead"))
             }
-            () if self.ailments.get(&writer.node).is_some_and(is_down) => {
-                Err(StorageFault::new("the store does not answer"))
+            () if self.outages.get(&writer.node).is_some_and(is_down) => {
+                Err(StorageError::new("the store does not answer"))
             }
             () => {
-                self.answered.insert(writer, now);
+                self.last_reply_at.insert(writer, now);
                 let own = self.lost.values_mut().filter(|loss| loss.owner == writer);
-                own.for_each(|loss| loss.told = loss.told.or(Some(now)));
+                own.for_each(|loss| loss.first_reply_at = loss.first_reply_at.or(Some(now)));
                 Ok(())
             }
         }
     }
 
     /// Whether others have gone on with a session since `writer` did in this life.
-    fn is_replaced(&self, session: SessionId, life: u64, writer: Writer) -> bool {
-        self.sessions.get(&session).is_some_and(|kept| {
-            kept.life > life || kept.life == life && (kept.owner != writer || kept.has_ended)
+    fn is_fenced(&self, session: SessionId, epoch: u64, writer: Writer) -> bool {
+        self.sessions.get(&session).is_some_and(|entry| {
+            entry.epoch > epoch
+                || entry.epoch == epoch && (entry.owner != writer || entry.has_ended)
         })
     }
 
     fn write(
         &mut self,
         writer: Writer,
-        held: &mut BTreeMap<SessionId, (u64, u64)>,
+        owned: &mut BTreeMap<SessionId, (u64, u64)>,
         write: &StorageWrite,
-    ) -> Result<(), StorageFault> {
+    ) -> Result<(), StorageError> {
         let session = write.session();
         match write {
-            StorageWrite::Session { life, record, .. } => {
-                let (life, writes) = held.entry(session).or_insert((*life, 0));
-                if self.is_replaced(session, *life, writer) {
-                    return Err(StorageFault::Replaced);
+            StorageWrite::Checkpoint { epoch, record, .. } => {
+                let (epoch, writes) = owned.entry(session).or_insert((*epoch, 0));
+                if self.is_fenced(session, *epoch, writer) {
+                    return Err(StorageError::Fenced);
                 }
                 *writes += 1;
                 if self.is_lost(session) && self.lost[&session].owner != writer {
                     // Who had it last is away, and comes back to what others have made of it.
-                    self.gone_for_good.insert(session);
+                    self.unrecoverable.insert(session);
                 }
-                let own = |loss: &Loss| (loss.life, loss.owner) == (*life, writer);
+                let own = |loss: &Loss| (loss.epoch, loss.owner) == (*epoch, writer);
                 if self.lost.get(&session).is_some_and(own) {
                     self.lost.remove(&session);
                 }
                 self.sessions.insert(
                     session,
-                    Kept {
-                        life: *life,
+                    SessionEntry {
+                        epoch: *epoch,
                         owner: writer,
                         writes: *writes,
-                        session: Arc::new(record.clone()),
+                        snapshot: Arc::new(record.clone()),
                         updates: BTreeMap::new(),
                         has_ended: false,
                         is_damaged: false,
@@ -437,32 +439,33 @@ impl Contents {
                 );
             }
             StorageWrite::Updates { number, record, .. } => {
-                let Some((life, writes)) = held.get_mut(&session) else {
-                    return Err(StorageFault::Forgotten);
+                let Some((epoch, writes)) = owned.get_mut(&session) else {
+                    return Err(StorageError::DataLost);
                 };
-                if self.is_replaced(session, *life, writer) {
-                    return Err(StorageFault::Replaced);
+                if self.is_fenced(session, *epoch, writer) {
+                    return Err(StorageError::Fenced);
                 }
-                let kept = self.sessions.get_mut(&session);
-                let is_whole = |kept: &&mut Kept| (kept.life, kept.writes) == (*life, *writes);
-                let kept = kept.filter(is_whole).ok_or(StorageFault::Forgotten)?;
+                let entry = self.sessions.get_mut(&session);
+                let is_intact =
+                    |entry: &&mut SessionEntry| (entry.epoch, entry.writes) == (*epoch, *writes);
+                let entry = entry.filter(is_intact).ok_or(StorageError::DataLost)?;
                 *writes += 1;
-                kept.writes = *writes;
-                kept.updates.insert(*number, Arc::new(record.clone()));
+                entry.writes = *writes;
+                entry.updates.insert(*number, Arc::new(record.clone()));
             }
-            StorageWrite::Forget(_) => {
-                let own = held.remove(&session);
-                let kept = self.sessions.get_mut(&session).filter(|kept| !kept.has_ended);
-                let Some(kept) = kept else { return Ok(()) };
+            StorageWrite::Delete(_) => {
+                let own = owned.remove(&session);
+                let entry = self.sessions.get_mut(&session).filter(|entry| !entry.has_ended);
+                let Some(entry) = entry else { return Ok(()) };
                 let is_own = match own {
-                    Some((life, _)) => kept.life <= life,
-                    None => kept.owner.node == writer.node,
+                    Some((epoch, _)) => entry.epoch <= epoch,
+                    None => entry.owner.node == writer.node,
                 };
                 if !is_own {
-                    return Err(StorageFault::Replaced);
+                    return Err(StorageError::Fenced);
                 }
-                (kept.has_ended, kept.session) = (true, Arc::default());
-                kept.updates.clear();
+                (entry.has_ended, entry.snapshot) = (true, Arc::default());
+                entry.updates.clear();
             }
         }
         Ok(())
@@ -477,100 +480,107 @@ impl MountedStore {
 }
 
 impl Storage for MountedStore {
-    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), Unkept> {
+    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         let mut contents = self.store.contents();
-        self.answers_after = Duration::ZERO;
-        contents.check(self.writer).map_err(|fault| all_unkept(writes, &fault))?;
+        self.commit_latency = Duration::ZERO;
+        contents.check_access(self.writer).map_err(|error| fail_all(writes, &error))?;
         let now = contents.clock.now();
-        contents.commits.retain(|commit| commit.done.after(UNSAVED) > now);
-        let (mut before, mut unkept) = (vec![], Unkept::new());
-        let mut mended = contents.lost.clone();
+        contents.commits.retain(|commit| commit.completes_at.after(LOSS_WINDOW) > now);
+        let (mut undo, mut failures) = (vec![], WriteFailures::new());
+        let mut repaired = contents.lost.clone();
         for write in writes {
             let session = write.session();
-            if before.iter().all(|(known, _)| *known != session) {
-                before.push((session, contents.sessions.get(&session).cloned()));
+            if undo.iter().all(|(existing, _)| *existing != session) {
+                undo.push((session, contents.sessions.get(&session).cloned()));
             }
-            if let Err(fault) = contents.write(self.writer, &mut self.held, write) {
-                if fault == StorageFault::Replaced {
-                    self.held.remove(&session);
+            if let Err(error) = contents.write(self.writer, &mut self.owned, write) {
+                if error == StorageError::Fenced {
+                    self.owned.remove(&session);
                 }
-                unkept.entry(session).or_insert(fault);
+                failures.entry(session).or_insert(error);
             }
         }
         let node = self.writer.node;
-        let ailment = contents.ailments.get(&node).copied().unwrap_or_default();
-        let latency = match now < ailment.slow_until {
-            true => contents.latency + ailment.slow_latency,
+        let outage = contents.outages.get(&node).copied().unwrap_or_default();
+        let latency = match now < outage.slow_until {
+            true => contents.latency + outage.slow_latency,
             false => contents.latency,
         };
         // One after the other.
         let own = contents.commits.iter().rfind(|commit| commit.node == node);
-        let begins = own.map_or(now, |commit| commit.done.max(now));
-        let done = begins.after(latency);
-        mended.retain(|session, _| !contents.lost.contains_key(session));
-        contents.commits.push(Commit { node, done, before, mended });
-        self.answers_after = done.since(now);
-        if unkept.is_empty() { Ok(()) } else { Err(unkept) }
+        let start = own.map_or(now, |commit| commit.completes_at.max(now));
+        let completes_at = start.after(latency);
+        repaired.retain(|session, _| !contents.lost.contains_key(session));
+        contents.commits.push(Commit { node, completes_at, undo, repaired });
+        self.commit_latency = completes_at.since(now);
+        if failures.is_empty() { Ok(()) } else { Err(failures) }
     }
 
-    fn answers_after(&self) -> Duration {
-        self.answers_after
+    fn commit_latency(&self) -> Duration {
+        self.commit_latency
     }
 
-    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageFault> {
+    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         let mut contents = self.store.contents();
-        contents.check(self.writer)?;
-        let own = contents
-            .sessions
-            .iter()
-            .filter(|(_, kept)| kept.owner.node == self.writer.node && !kept.session.is_empty());
+        contents.check_access(self.writer)?;
+        let own = contents.sessions.iter().filter(|(_, entry)| {
+            entry.owner.node == self.writer.node && !entry.snapshot.is_empty()
+        });
         Ok(own.map(|(&session, _)| session).collect())
     }
 
-    fn take_up(&mut self, session: SessionId, from_others: bool) -> Result<TakenUp, StorageFault> {
+    fn acquire(
+        &mut self,
+        session: SessionId,
+        from_others: bool,
+    ) -> Result<AcquireOutcome, StorageError> {
         let mut contents = self.store.contents();
-        contents.check(self.writer)?;
+        contents.check_access(self.writer)?;
         let now = contents.clock.now();
-        let kept = contents.sessions.get(&session).filter(|kept| !kept.session.is_empty());
-        let Some(kept) = kept.cloned() else {
-            self.held.remove(&session);
-            return Ok(TakenUp::Missing);
+        let entry = contents.sessions.get(&session).filter(|entry| !entry.snapshot.is_empty());
+        let Some(entry) = entry.cloned() else {
+            self.owned.remove(&session);
+            return Ok(AcquireOutcome::Missing);
         };
-        let (owner, lease) = (kept.owner, contents.leases.get(&kept.owner.node));
-        if owner.node != self.writer.node && owner != NOBODY {
-            let left = lease.filter(|lease| lease.process == owner.process);
-            let left = left.map_or(Duration::ZERO, |lease| lease.until.since(now));
+        let (owner, lease) = (entry.owner, contents.leases.get(&entry.owner.node));
+        if owner.node != self.writer.node && owner != NO_OWNER {
+            let remaining = lease.filter(|lease| lease.process == owner.process);
+            let remaining = remaining.map_or(Duration::ZERO, |lease| lease.until.since(now));
             let half = contents.lease.unwrap_or_default() / 2;
             match () {
-                () if left >= half && !left.is_zero() => {
-                    return Ok(TakenUp::Elsewhere(reached_at(owner.node)));
+                () if remaining >= half && !remaining.is_zero() => {
+                    return Ok(AcquireOutcome::OwnedBy(node_address(owner.node)));
                 }
-                () if !left.is_zero() || !from_others => return Ok(TakenUp::NotYet),
+                () if !remaining.is_zero() || !from_others => {
+                    return Ok(AcquireOutcome::RetryLater);
+                }
                 () => {}
             }
         }
         if contents.is_lost(session) {
-            contents.gone_for_good.insert(session);
+            contents.unrecoverable.insert(session);
         }
         // What its former owner wrote is there from now on, and so is the count.
         let others = contents.commits.iter_mut().filter(|commit| commit.node == owner.node);
-        others.for_each(|commit| commit.done = commit.done.min(now));
+        others.for_each(|commit| commit.completes_at = commit.completes_at.min(now));
         let node = self.writer.node;
         contents.commits.push(Commit {
             node,
-            done: now,
-            before: vec![(session, Some(kept.clone()))],
-            mended: BTreeMap::new(),
+            completes_at: now,
+            undo: vec![(session, Some(entry.clone()))],
+            repaired: BTreeMap::new(),
         });
-        let life = kept.life + 1;
-        let (updates, whole) = (kept.updates.clone(), Arc::clone(&kept.session));
-        self.held.insert(session, (life, 0));
-        contents.sessions.insert(session, Kept { life, owner: self.writer, writes: 0, ..kept });
-        Ok(TakenUp::Kept(KeptSession {
-            life,
-            session: whole.to_vec(),
+        let epoch = entry.epoch + 1;
+        let (updates, snapshot) = (entry.updates.clone(), Arc::clone(&entry.snapshot));
+        self.owned.insert(session, (epoch, 0));
+        contents
+            .sessions
+            .insert(session, SessionEntry { epoch, owner: self.writer, writes: 0, ..entry });
+        Ok(AcquireOutcome::Acquired(StoredSession {
+            epoch,
+            checkpoint: snapshot.to_vec(),
             updates: updates.values().map(|record| record.to_vec()).collect(),
-            is_cut_short: false,
+            is_truncated: false,
         }))
     }
 
@@ -578,9 +588,9 @@ impl Storage for MountedStore {
         &mut self,
         tenant: &Tenant,
         change: Option<RosterChange>,
-    ) -> Result<Roster, StorageFault> {
+    ) -> Result<Roster, StorageError> {
         let mut contents = self.store.contents();
-        contents.check(self.writer)?;
+        contents.check_access(self.writer)?;
         let roster = contents.rosters.entry(tenant.clone()).or_default();
         if let Some(change) = change {
             roster.apply(change);
@@ -588,21 +598,21 @@ impl Storage for MountedStore {
         Ok(roster.clone())
     }
 
-    fn release(&mut self, session: SessionId) -> Result<(), StorageFault> {
+    fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
         let mut contents = self.store.contents();
-        contents.check(self.writer)?;
-        if self.held.remove(&session).is_some()
-            && let Some(kept) = contents.sessions.get_mut(&session)
-            && kept.owner == self.writer
+        contents.check_access(self.writer)?;
+        if self.owned.remove(&session).is_some()
+            && let Some(entry) = contents.sessions.get_mut(&session)
+            && entry.owner == self.writer
         {
-            kept.owner = NOBODY;
+            entry.owner = NO_OWNER;
         }
         Ok(())
     }
 
     fn close(&mut self) {
         let mut contents = self.store.contents();
-        if contents.check(self.writer).is_ok() {
+        if contents.check_access(self.writer).is_ok() {
             contents.leases.remove(&self.writer.node);
         }
     }
@@ -611,65 +621,70 @@ impl Storage for MountedStore {
         self.store.contents().lease
     }
 
-    fn renew_lease(&mut self) -> Result<Renewal, StorageFault> {
+    fn renew_lease(&mut self) -> Result<LeaseRenewal, StorageError> {
         let mut contents = self.store.contents();
-        contents.check(self.writer)?;
+        contents.check_access(self.writer)?;
         let (now, length) = (contents.clock.now(), contents.lease.unwrap_or_default());
         let Writer { node, process } = self.writer;
-        let lease = Lease { process, until: now.after(length), sessions: self.held.len() };
-        let before = contents.leases.insert(node, lease);
-        let was_held = before.is_some_and(|it| it.process == process && it.until > now);
-        let is_anew = std::mem::replace(&mut self.losses_seen, contents.losses) != contents.losses;
+        let lease = Lease { process, until: now.after(length), sessions: self.owned.len() };
+        let previous = contents.leases.insert(node, lease);
+        let was_held = previous.is_some_and(|it| it.process == process && it.until > now);
+        let is_new =
+            std::mem::replace(&mut self.losses_seen, contents.loss_count) != contents.loss_count;
         let peer = |(node, lease): (&NodeId, &Lease)| Peer {
-            address: reached_at(*node),
+            address: node_address(*node),
             host: node.to_string(),
             sessions: lease.sessions,
-            lease_left: lease.until.since(now),
+            lease_remaining: lease.until.since(now),
             key: Some(Writer { node: *node, process: lease.process }.key()),
         };
         let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
-        let (own, others) = (peer((&node, &lease)), others.map(peer).collect());
-        Ok(Renewal { own, others, is_anew: is_anew || !was_held })
+        let (local, peers) = (peer((&node, &lease)), others.map(peer).collect());
+        Ok(LeaseRenewal { local, peers, store_was_reset: is_new || !was_held })
     }
 
-    fn revoke_lease(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageFault> {
+    fn revoke_lease(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
         let mut contents = self.store.contents();
-        contents.check(self.writer)?;
+        contents.check_access(self.writer)?;
         contents.leases.retain(|&node, &mut Lease { process, .. }| {
-            (address_of(node), Writer { node, process }.key()) != (address, key)
+            (socket_address(node), Writer { node, process }.key()) != (address, key)
         });
         Ok(())
     }
 
-    fn review(&mut self) -> Result<Unkept, StorageFault> {
+    fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
         let mut contents = self.store.contents();
-        contents.check(self.writer)?;
-        let fault = |(session, (life, writes)): (&SessionId, &(u64, u64))| {
-            let kept = contents.sessions.get(session);
+        contents.check_access(self.writer)?;
+        let failure = |(session, (epoch, writes)): (&SessionId, &(u64, u64))| {
+            let entry = contents.sessions.get(session);
             match () {
-                () if contents.is_replaced(*session, *life, self.writer) => {
-                    Some((*session, StorageFault::Replaced))
+                () if contents.is_fenced(*session, *epoch, self.writer) => {
+                    Some((*session, StorageError::Fenced))
                 }
-                () if kept.is_some_and(|kept| (kept.life, kept.writes) == (*life, *writes)) => None,
-                () => Some((*session, StorageFault::Forgotten)),
+                () if entry
+                    .is_some_and(|entry| (entry.epoch, entry.writes) == (*epoch, *writes)) =>
+                {
+                    None
+                }
+                () => Some((*session, StorageError::DataLost)),
             }
         };
-        let unkept: Unkept = self.held.iter().filter_map(fault).collect();
-        self.held.retain(|session, _| unkept.get(session) != Some(&StorageFault::Replaced));
-        Ok(unkept)
+        let failures: WriteFailures = self.owned.iter().filter_map(failure).collect();
+        self.owned.retain(|session, _| failures.get(session) != Some(&StorageError::Fenced));
+        Ok(failures)
     }
 
-    fn orphans(&mut self, limit: usize) -> Result<Vec<SessionId>, StorageFault> {
+    fn orphans(&mut self, limit: usize) -> Result<Vec<SessionId>, StorageError> {
         let mut contents = self.store.contents();
-        contents.check(self.writer)?;
+        contents.check_access(self.writer)?;
         let now = contents.clock.now();
-        let is_alone = |kept: &Kept| {
-            let lease = contents.leases.get(&kept.owner.node);
-            !lease.is_some_and(|it| it.process == kept.owner.process && it.until > now)
+        let is_orphaned = |entry: &SessionEntry| {
+            let lease = contents.leases.get(&entry.owner.node);
+            !lease.is_some_and(|it| it.process == entry.owner.process && it.until > now)
         };
-        let orphans = contents.sessions.iter().filter(|(_, kept)| {
-            let is_own = kept.owner.node == self.writer.node || kept.owner == NOBODY;
-            !kept.session.is_empty() && !is_own && is_alone(kept)
+        let orphans = contents.sessions.iter().filter(|(_, entry)| {
+            let is_own = entry.owner.node == self.writer.node || entry.owner == NO_OWNER;
+            !entry.snapshot.is_empty() && !is_own && is_orphaned(entry)
         });
         Ok(orphans.map(|(session, _)| *session).take(limit).collect())
     }
@@ -683,42 +698,42 @@ mod tests {
     use crate::protocol::timestamp::Timestamp;
     use crate::runtime::timeline::Timeline;
 
-    fn wrote(number: u64) -> StorageWrite {
+    fn storage_write(number: u64) -> StorageWrite {
         let session = SessionId::from_random_bits(1);
         match number {
-            0 => StorageWrite::Session { session, life: 0, record: vec![0] },
+            0 => StorageWrite::Checkpoint { session, epoch: 0, record: vec![0] },
             _ => StorageWrite::Updates { session, number, record: vec![number as u8] },
         }
     }
 
     /// Commits four times without waiting for an answer; how many of the updates a process finds that comes
     /// when the first so many answers were there.
-    fn found_after(answers: u32, seed: u64) -> usize {
+    fn recovered_after(acks: u32, seed: u64) -> usize {
         let timeline = Timeline::default();
-        let clock = Clock::scenario(&timeline, Timestamp { unix_microseconds: 0 });
+        let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });
         timeline.runtime().unwrap().block_on(async move {
             let latency = Duration::from_millis(1);
             let store = Store::new(clock.clone(), ChaCha8Rng::seed_from_u64(seed), latency, None);
             let mut first = store.mount(NodeId(0));
             for number in 0..4 {
-                first.commit(&[wrote(number)]).unwrap();
-                assert_eq!(first.answers_after(), latency * (number as u32 + 1));
+                first.commit(&[storage_write(number)]).unwrap();
+                assert_eq!(first.commit_latency(), latency * (number as u32 + 1));
             }
-            clock.sleep(latency * answers).await;
+            clock.sleep(latency * acks).await;
             store.unmount(NodeId(0));
             let mut second = store.mount(NodeId(0));
-            assert!(first.commit(&[wrote(9)]).is_err(), "the dead write nothing");
-            let kept = second.take_up(SessionId::from_random_bits(1), false).unwrap().kept();
-            kept.map_or(0, |kept| 1 + kept.updates.len())
+            assert!(first.commit(&[storage_write(9)]).is_err(), "the dead write nothing");
+            let entry = second.acquire(SessionId::from_random_bits(1), false).unwrap().acquired();
+            entry.map_or(0, |entry| 1 + entry.updates.len())
         })
     }
 
     #[test]
-    fn what_was_answered_is_kept_and_of_the_rest_the_first_ones_may_be() {
-        for answers in 0..=4 {
+    fn crash_preserves_acknowledged_commits_and_a_prefix_of_the_rest() {
+        for acks in 0..=4 {
             let found: std::collections::BTreeSet<usize> =
-                (0..64).map(|seed| found_after(answers, seed)).collect();
-            assert_eq!(found, (answers as usize..=4).collect(), "after {answers} answers");
+                (0..64).map(|seed| recovered_after(acks, seed)).collect();
+            assert_eq!(found, (acks as usize..=4).collect(), "after {acks} answers");
         }
     }
 }

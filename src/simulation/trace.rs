@@ -7,14 +7,14 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use crate::ids::{NodeId, SessionId, SystemVersion};
-use crate::policy::durability::life_of;
+use crate::policy::durability::epoch_of;
 use crate::protocol::frame::{Frame, FrameBody, XPartial};
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
 use crate::runtime::recorder::{EventSink, Record};
-use crate::simulation::chronicle::{Chronicle, Told};
 use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::frame_line::describe;
+use crate::simulation::frame_format::describe;
+use crate::simulation::report::{ReportBuilder, ReportData};
 use crate::simulation::scenario::Expectation;
 
 /// Of a session's id as text.
@@ -23,40 +23,40 @@ const SESSION_ID_LENGTH: usize = 36;
 /// The trace of one world; clones share it. The lock is never contended: a world has one thread.
 #[derive(Debug, Clone, Default)]
 pub struct Trace {
-    inner: Arc<Mutex<Lines>>,
+    inner: Arc<Mutex<Inner>>,
 }
 
 #[derive(Debug, Default)]
-struct Lines {
-    story: Story,
+struct Inner {
+    log: TraceLog,
     /// Where somebody wants a report.
-    chronicle: Option<Box<Chronicle>>,
+    report: Option<Box<ReportBuilder>>,
 }
 
 /// All that happened in a world. Its text is written when it is first read.
 #[derive(Clone, Default)]
-pub struct Story {
-    lines: Vec<Line>,
+pub struct TraceLog {
+    entries: Vec<TraceEntry>,
     names: BTreeMap<SessionId, String>,
     text: OnceLock<String>,
 }
 
 /// One thing that happened.
 #[derive(Debug, Clone)]
-pub enum Line {
+pub enum TraceEntry {
     /// An actor did or saw something.
     Event(Record),
     /// A client was told this. Many entries of `x` are left out.
-    Frame { at: Moment, who: String, frame: Arc<Frame> },
+    Frame { at: Moment, source: String, frame: Arc<Frame> },
     /// A client did something, or something befell a node.
-    Note { at: Moment, who: String, what: String },
+    Note { at: Moment, source: String, message: String },
 }
 
 /// Frames with more entries of `x` are held without them: a trace is not to hold solutions.
-const ENTRIES_HELD_MAX: usize = 64;
+const MAX_TRACED_ENTRIES: usize = 64;
 
 /// Entries of `x` that a frame carries.
-fn entries(frame: &Frame) -> usize {
+fn entry_count(frame: &Frame) -> usize {
     match &frame.body {
         FrameBody::IterationUpdate(update) => update.x_partial.indices.len(),
         FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => solution.x.len(),
@@ -78,68 +78,69 @@ fn without_entries(frame: &Frame) -> Frame {
 
 impl Trace {
     /// One that gathers what a report tells, too.
-    pub fn with_chronicle() -> Self {
+    pub fn with_report_builder() -> Self {
         let trace = Self::default();
-        trace.with(|lines| lines.chronicle = Some(Box::default()));
+        trace.with(|inner| inner.report = Some(Box::default()));
         trace
     }
 
     /// Has something written down for the report, where there will be one.
-    pub fn chronicle(&self, write: impl FnOnce(&mut Chronicle)) {
-        self.with(|lines| lines.chronicle.as_deref_mut().map(write));
+    pub fn with_report(&self, write: impl FnOnce(&mut ReportBuilder)) {
+        self.with(|inner| inner.report.as_deref_mut().map(write));
     }
 
     /// What the report tells.
-    pub fn told(&self, now: Moment) -> Option<Told> {
+    pub fn take_report(&self, now: Moment) -> Option<ReportData> {
         let from = Moment::default();
-        self.with(|lines| {
-            lines.chronicle.take().map(|chronicle| chronicle.told(from, now, &lines.story.names))
+        self.with(|inner| {
+            inner.report.take().map(|report| report.build(from, now, &inner.log.names))
         })
     }
 
     /// Lets a session appear under its scenario's name.
-    pub fn name(&self, session: SessionId, name: &str) {
-        self.with(|lines| lines.story.names.insert(session, name.to_owned()));
+    pub fn name_session(&self, session: SessionId, name_session: &str) {
+        self.with(|inner| inner.log.names.insert(session, name_session.to_owned()));
     }
 
     /// Notes what a client did or saw.
-    pub fn note(&self, at: Moment, who: &str, what: impl Into<String>) {
-        let line = Line::Note { at, who: who.to_owned(), what: what.into() };
-        self.with(|lines| lines.story.lines.push(line));
+    pub fn log(&self, at: Moment, source: &str, message: impl Into<String>) {
+        let entry = TraceEntry::Note { at, source: source.to_owned(), message: message.into() };
+        self.with(|inner| inner.log.entries.push(entry));
     }
 
     /// Notes what a client was told.
-    pub fn frame(&self, at: Moment, who: &str, frame: &Arc<Frame>) {
-        let frame = match entries(frame) > ENTRIES_HELD_MAX {
-            true => Arc::new(without_entries(frame)),
-            false => Arc::clone(frame),
+    pub fn log_frame(&self, at: Moment, source: &str, log_frame: &Arc<Frame>) {
+        let log_frame = match entry_count(log_frame) > MAX_TRACED_ENTRIES {
+            true => Arc::new(without_entries(log_frame)),
+            false => Arc::clone(log_frame),
         };
-        let line = Line::Frame { at, who: who.to_owned(), frame };
-        self.with(|lines| lines.story.lines.push(line));
+        let entry = TraceEntry::Frame { at, source: source.to_owned(), frame: log_frame };
+        self.with(|inner| inner.log.entries.push(entry));
     }
 
     /// The node that has last accepted updates of a session in the life of this version.
-    pub fn accepted_by(&self, of: SessionId, version: SystemVersion) -> Option<NodeId> {
-        let acceptor = |line: &Line| {
-            let Line::Event(Record { node, event, .. }) = line else { return None };
+    pub fn accepted_by(&self, target: SessionId, version: SystemVersion) -> Option<NodeId> {
+        let acceptor = |entry: &TraceEntry| {
+            let TraceEntry::Event(Record { node, event, .. }) = entry else { return None };
             let Event::CostsAccepted { session, system_version, .. } = event else { return None };
-            (*session == of && life_of(system_version.0) == life_of(version.0)).then_some(*node)
+            (*session == target && epoch_of(system_version.0) == epoch_of(version.0))
+                .then_some(*node)
         };
-        self.with(|lines| lines.story.lines.iter().rev().find_map(acceptor))
+        self.with(|inner| inner.log.entries.iter().rev().find_map(acceptor))
     }
 
     /// Ends the story; what happens afterwards is no part of it.
-    pub fn end(&self) -> Story {
-        self.with(|lines| std::mem::take(&mut lines.story))
+    pub fn finish(&self) -> TraceLog {
+        self.with(|inner| std::mem::take(&mut inner.log))
     }
 
-    fn with<T>(&self, read: impl FnOnce(&mut Lines) -> T) -> T {
+    fn with<T>(&self, read: impl FnOnce(&mut Inner) -> T) -> T {
         // A panic elsewhere leaves whole lines behind; the trace stays readable.
         read(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Line {
+impl TraceEntry {
     pub fn at(&self) -> Moment {
         match self {
             Self::Event(record) => record.at,
@@ -148,99 +149,103 @@ impl Line {
     }
 
     /// Who, and what, with ids.
-    fn told(&self) -> (String, String) {
+    fn source_and_message(&self) -> (String, String) {
         match self {
             Self::Event(record) => (record.node.to_string(), record.event.to_string()),
-            Self::Frame { who, frame, .. } => (who.clone(), describe(frame)),
-            Self::Note { who, what, .. } => (who.clone(), what.clone()),
+            Self::Frame { source, frame, .. } => (source.clone(), describe(frame)),
+            Self::Note { source, message, .. } => (source.clone(), message.clone()),
         }
     }
 }
 
 /// The text: a line for each thing that happened, with microseconds, who, what.
-impl Deref for Story {
+impl Deref for TraceLog {
     type Target = str;
 
     fn deref(&self) -> &str {
         self.text.get_or_init(|| {
             let mut text = String::new();
-            for line in &self.lines {
-                let microseconds = line.at().nanoseconds() as f64 / 1e3;
-                let (who, what) = line.told();
-                write!(text, "{microseconds:>12.1} µs  {who:<10} ")
+            for entry in &self.entries {
+                let microseconds = entry.at().nanoseconds() as f64 / 1e3;
+                let (source, message) = entry.source_and_message();
+                write!(text, "{microseconds:>12.1} µs  {source:<10} ")
                     .expect("writing to a string cannot fail");
-                text.extend(self.named(&what).chain(["\n"]));
+                text.extend(self.substitute_names(&message).chain(["\n"]));
             }
             text
         })
     }
 }
 
-impl Story {
+impl TraceLog {
     /// Everything, in order.
-    pub fn all(&self) -> &[Line] {
-        &self.lines
+    pub fn entries(&self) -> &[TraceEntry] {
+        &self.entries
     }
 
     /// The session that a line is about, by its scenario's name. Notes are about none.
-    pub fn session(&self, line: &Line) -> Option<&str> {
-        let session = match line {
-            Line::Event(record) => record.event.session()?,
-            Line::Frame { frame, .. } => frame.session_id,
-            Line::Note { .. } => return None,
+    pub fn session(&self, entry: &TraceEntry) -> Option<&str> {
+        let session = match entry {
+            TraceEntry::Event(record) => record.event.session()?,
+            TraceEntry::Frame { frame, .. } => frame.session_id,
+            TraceEntry::Note { .. } => return None,
         };
         self.names.get(&session).map(String::as_str)
     }
 
     /// What actors did or saw of this session, in order.
     pub fn events_of(&self, session: &str) -> impl Iterator<Item = &Record> {
-        self.lines_of(session).filter_map(|line| match line {
-            Line::Event(record) => Some(record),
-            Line::Frame { .. } | Line::Note { .. } => None,
+        self.entries_of(session).filter_map(|entry| match entry {
+            TraceEntry::Event(record) => Some(record),
+            TraceEntry::Frame { .. } | TraceEntry::Note { .. } => None,
         })
     }
 
     /// What its client was told, and when, in order.
     pub fn frames_of(&self, session: &str) -> impl Iterator<Item = (Moment, &Frame)> {
-        self.lines_of(session).filter_map(|line| match line {
-            Line::Frame { at, frame, .. } => Some((*at, &**frame)),
-            Line::Event(_) | Line::Note { .. } => None,
+        self.entries_of(session).filter_map(|entry| match entry {
+            TraceEntry::Frame { at, frame, .. } => Some((*at, &**frame)),
+            TraceEntry::Event(_) | TraceEntry::Note { .. } => None,
         })
     }
 
     /// Whether a session has begun one life twice. Only a store that forgets a takeover lets it.
-    pub fn has_repeated_a_life(&self, session: SessionId) -> bool {
-        self.lives(session)
-            .any(|life| self.lives(session).filter(|other| *other == life).count() > 1)
+    pub fn has_repeated_epoch(&self, session: SessionId) -> bool {
+        self.epochs(session)
+            .any(|epoch| self.epochs(session).filter(|other| *other == epoch).count() > 1)
     }
 
     /// In the order in which they began.
-    fn lives(&self, of: SessionId) -> impl Iterator<Item = u64> {
-        let restored =
-            self.lines.iter().filter_map(move |line| match line {
-                Line::Event(Record {
-                    event: Event::SessionRestored { session, life, .. }, ..
-                }) if *session == of => Some(*life),
-                _ => None,
-            });
+    fn epochs(&self, target: SessionId) -> impl Iterator<Item = u64> {
+        let restored = self.entries.iter().filter_map(move |entry| match entry {
+            TraceEntry::Event(Record {
+                event: Event::SessionRestored { session, epoch, .. },
+                ..
+            }) if *session == target => Some(*epoch),
+            _ => None,
+        });
         [0].into_iter().chain(restored)
     }
 
-    fn lines_of(&self, session: &str) -> impl Iterator<Item = &Line> {
-        self.lines.iter().filter(move |line| self.session(line) == Some(session))
+    fn entries_of(&self, session: &str) -> impl Iterator<Item = &TraceEntry> {
+        self.entries.iter().filter(move |entry| self.session(entry) == Some(session))
     }
 
     /// How what happened is not what was expected.
-    pub fn disappoints(&self, expected: &Expectation) -> Option<String> {
+    pub fn check_expectation(&self, expected: &Expectation) -> Option<String> {
         let Expectation { source, event, after, by, never } = expected;
-        let is_it = |line: &&Line| {
-            let since = line.at().since(Moment::default());
+        let is_match = |entry: &&TraceEntry| {
+            let since = entry.at().since(Moment::default());
             (after.0..=by.0).contains(&since) && {
-                let (who, what) = line.told();
-                who == *source && self.named(&what).collect::<String>().starts_with(event.as_str())
+                let (entry_source, message) = entry.source_and_message();
+                entry_source == *source
+                    && self
+                        .substitute_names(&message)
+                        .collect::<String>()
+                        .starts_with(event.as_str())
             }
         };
-        match (self.lines.iter().find(is_it).map(Line::at), never) {
+        match (self.entries.iter().find(is_match).map(TraceEntry::at), never) {
             (None, false) => Some(format!("`{event}` is missing from {after} to {by}")),
             (Some(at), true) => {
                 let at = ScenarioDuration(at.since(Moment::default()));
@@ -250,8 +255,8 @@ impl Story {
         }
     }
 
-    fn named<'a>(&'a self, what: &'a str) -> impl Iterator<Item = &'a str> {
-        what.split_inclusive(' ').flat_map(|word| {
+    fn substitute_names<'a>(&'a self, message: &'a str) -> impl Iterator<Item = &'a str> {
+        message.split_inclusive(' ').flat_map(|word| {
             let (word, space) = word.strip_suffix(' ').map_or((word, ""), |word| (word, " "));
             // Most words are too short to be an id.
             let session = (word.len() == SESSION_ID_LENGTH).then(|| word.parse().ok()).flatten();
@@ -261,29 +266,29 @@ impl Story {
     }
 }
 
-impl fmt::Display for Story {
+impl fmt::Display for TraceLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self)
     }
 }
 
-impl fmt::Debug for Story {
+impl fmt::Debug for TraceLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&**self, f)
     }
 }
 
-impl PartialEq for Story {
+impl PartialEq for TraceLog {
     fn eq(&self, other: &Self) -> bool {
         **self == **other
     }
 }
 
-impl Eq for Story {}
+impl Eq for TraceLog {}
 
 impl EventSink for Trace {
     fn accept(&self, record: Record) {
-        self.chronicle(|chronicle| chronicle.follow(&record));
-        self.with(|lines| lines.story.lines.push(Line::Event(record)));
+        self.with_report(|report| report.record_event(&record));
+        self.with(|inner| inner.log.entries.push(TraceEntry::Event(record)));
     }
 }

@@ -9,21 +9,21 @@ use rand::RngExt;
 
 use crate::ids::NodeId;
 use crate::protocol::keys::SigningKey;
-use crate::protocol::validators::{Validator, Validators};
+use crate::protocol::validators::{ValidatorInfo, ValidatorSet};
 use crate::runtime::clock::Clock;
 use crate::runtime::entropy::Entropy;
-use crate::runtime::keys::{Keys, Signer};
+use crate::runtime::keyring::{Keyring, Signer};
 use crate::runtime::ledger::{Disk, Ledger};
-use crate::simulation::audit::Audit;
-use crate::simulation::liars::Liars;
+use crate::simulation::audit::Auditor;
+use crate::simulation::byzantine::Adversary;
 use crate::simulation::scenario::Scenario;
 use crate::simulation::trace::Trace;
 
 /// Each is named as its node is.
-pub struct WorldValidators {
-    pub audit: Audit,
-    pub liars: Arc<Liars>,
-    list: Validators,
+pub struct SimulatedValidators {
+    pub auditor: Auditor,
+    pub adversary: Arc<Adversary>,
+    set: ValidatorSet,
     secrets: BTreeMap<NodeId, SigningKey>,
     disks: BTreeMap<NodeId, Arc<Mutex<Vec<u8>>>>,
 }
@@ -36,7 +36,7 @@ struct MountedDisk {
     is_alive: Arc<AtomicBool>,
 }
 
-impl WorldValidators {
+impl SimulatedValidators {
     /// The faults of `scenario` have been drawn. Every node that has a lie among them is a liar from the start.
     pub fn new(scenario: &Scenario, seed: u64, clock: Clock, trace: Trace) -> Self {
         let secret = |node| {
@@ -44,29 +44,34 @@ impl WorldValidators {
         };
         let secrets: BTreeMap<_, _> =
             (0..scenario.nodes).map(NodeId).map(|node| (node, secret(node))).collect();
-        let list = secrets
-            .iter()
-            .map(|(node, key)| Validator { name: node.to_string(), public_key: key.public() });
-        let list =
-            Validators::new(list.collect()).expect("nodes are few, and their keys are drawn");
-        let lies: Vec<_> =
-            scenario.faults.iter().filter(|fault| fault.kind.is_lie()).copied().collect();
-        let mut of_liars = secrets.clone();
-        of_liars.retain(|node, _| lies.iter().any(|lie| lie.node == node.0));
-        let audit = Audit::new(list.clone(), of_liars.keys().map(NodeId::to_string).collect());
-        let liars = Liars::new(of_liars, lies, audit.clone(), clock, trace);
+        let set = secrets.iter().map(|(node, key)| ValidatorInfo {
+            name: node.to_string(),
+            public_key: key.verifying_key(),
+        });
+        let set =
+            ValidatorSet::new(set.collect()).expect("nodes are few, and their keys are drawn");
+        let byzantine_faults: Vec<_> =
+            scenario.faults.iter().filter(|fault| fault.kind.is_byzantine()).copied().collect();
+        let mut byzantine_keys = secrets.clone();
+        byzantine_keys.retain(|node, _| byzantine_faults.iter().any(|fault| fault.node == node.0));
+        let auditor =
+            Auditor::new(set.clone(), byzantine_keys.keys().map(NodeId::to_string).collect());
+        let adversary =
+            Adversary::new(byzantine_keys, byzantine_faults, auditor.clone(), clock, trace);
         let disks = secrets.keys().map(|node| (*node, Arc::default())).collect();
-        Self { audit, liars, list, secrets, disks }
+        Self { auditor, adversary, set, secrets, disks }
     }
 
     /// For a new process of a node. Its ledger holds what earlier ones have synced.
-    pub fn keys(&self, node: NodeId, is_alive: &Arc<AtomicBool>) -> Arc<Keys> {
+    pub fn keys(&self, node: NodeId, is_alive: &Arc<AtomicBool>) -> Arc<Keyring> {
         let synced = Arc::clone(&self.disks[&node]);
-        let found = synced.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let disk = MountedDisk { synced, written: found.clone(), is_alive: Arc::clone(is_alive) };
-        let ledger = Ledger::of(Box::new(disk), &found).expect("nothing damages this disk");
-        let own = Signer::new(node.to_string(), self.secrets[&node].clone(), ledger);
-        Arc::new(Keys { validators: self.list.clone(), own: Some(Arc::new(own)) })
+        let contents = synced.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let disk =
+            MountedDisk { synced, written: contents.clone(), is_alive: Arc::clone(is_alive) };
+        let ledger =
+            Ledger::from_bytes(Box::new(disk), &contents).expect("nothing damages this disk");
+        let signer = Signer::new(node.to_string(), self.secrets[&node].clone(), ledger);
+        Arc::new(Keyring { validators: self.set.clone(), signer: Some(Arc::new(signer)) })
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-use crate::cold::OtherMethods;
+use crate::cold::AlternativeMethod;
 use crate::hint;
-use crate::live::report::{LiveRefusal, LiveStop};
-use crate::sparse::system::SystemFault;
+use crate::live::report::{LiveStartError, StrategyError};
+use crate::sparse::system::SystemError;
 use crate::types::options::MethodName;
-use crate::types::outcome::{Refusal, StopReason};
+use crate::types::outcome::{MethodError, StopReason};
 use crate::types::undetermined::Undetermined;
-use crate::types::update::DeltaFault;
+use crate::types::update::UpdateError;
 
 /// An error with its diagnosis and, where something can be done about it, a hint.
 ///
@@ -36,7 +36,7 @@ pub enum ErrorKind {
     /// The requested method cannot work on this matrix.
     UnsuitableMethod,
     /// The requested preconditioner cannot be built for this matrix.
-    UnsuitedPreconditioner,
+    UnsuitablePreconditioner,
     /// `A` is singular, and it was shown that no `x` solves the system. See [`Error::undetermined`].
     Inconsistent,
     /// `A` is numerically singular, and neither a solution nor a proof that there is none was found.
@@ -67,7 +67,7 @@ impl StopReason {
     /// Returns the code of the corresponding [`ErrorKind`].
     #[cfg(test)]
     pub(crate) fn code(&self) -> &'static str {
-        ErrorKind::of_stop(self).code()
+        ErrorKind::from_stop_reason(self).code()
     }
 }
 
@@ -80,7 +80,7 @@ impl ErrorKind {
             Self::InvalidOptions => "invalid_options",
             Self::InvalidUpdate => "invalid_update",
             Self::UnsuitableMethod => "unsuitable_method",
-            Self::UnsuitedPreconditioner => "unsuitable_preconditioner",
+            Self::UnsuitablePreconditioner => "unsuitable_preconditioner",
             Self::Inconsistent | Self::Singular => "singular",
             Self::IterationLimit => "max_iterations",
             Self::Breakdown => "breakdown",
@@ -95,7 +95,7 @@ impl ErrorKind {
         }
     }
 
-    fn of_stop(reason: &StopReason) -> Self {
+    fn from_stop_reason(reason: &StopReason) -> Self {
         match reason {
             StopReason::IterationLimit { .. } => Self::IterationLimit,
             StopReason::Breakdown { .. } => Self::Breakdown,
@@ -105,7 +105,7 @@ impl ErrorKind {
             StopReason::Singular { .. } => Self::Singular,
             StopReason::Inconsistent { .. } => Self::Inconsistent,
             StopReason::PrecisionLimit { .. } => Self::PrecisionLimit,
-            StopReason::Unsuited { .. } => Self::UnsuitedPreconditioner,
+            StopReason::Unsuitable { .. } => Self::UnsuitablePreconditioner,
             StopReason::OutOfMemoryBudget { .. } => Self::MemoryBudget,
             StopReason::Corrupted { .. } => Self::Corrupted,
         }
@@ -116,30 +116,30 @@ impl ErrorKind {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Diagnosis {
     /// Everything that is wrong with `A` and `b`. Never empty.
-    #[error("invalid system: {}", joined(.0))]
-    System(Vec<SystemFault>),
+    #[error("invalid system: {}", join_errors(.0))]
+    System(Vec<SystemError>),
     /// The solve cannot start with these options.
     #[error(transparent)]
-    Refused(Refusal),
+    Rejected(MethodError),
     /// The system can be solved once, but not updated.
     #[error(transparent)]
-    NotLive(LiveRefusal),
+    NotLive(LiveStartError),
     /// The edits that cannot be applied. Never empty.
-    #[error("invalid update: {}", joined(.0))]
-    Update(Vec<DeltaFault>),
+    #[error("invalid update: {}", join_errors(.0))]
+    Update(Vec<UpdateError>),
     /// The first solve stopped.
     #[error(transparent)]
     Stopped(StopReason),
     /// No strategy solves the current version of a live system.
     #[error(transparent)]
-    Stuck(LiveStop),
+    Stuck(StrategyError),
     /// The solve was cancelled.
     #[error("the solve was cancelled")]
     Cancelled,
 }
 
-fn joined(faults: &[impl ToString]) -> String {
-    faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+fn join_errors(errors: &[impl ToString]) -> String {
+    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
 impl Error {
@@ -147,15 +147,17 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self.diagnosis() {
             Diagnosis::System(_) | Diagnosis::NotLive(_) => ErrorKind::InvalidSystem,
-            Diagnosis::Refused(
-                Refusal::Option(_) | Refusal::GuessLength { .. } | Refusal::GuessNotFinite { .. },
+            Diagnosis::Rejected(
+                MethodError::Option(_)
+                | MethodError::GuessLength { .. }
+                | MethodError::GuessNotFinite { .. },
             ) => ErrorKind::InvalidOptions,
             Diagnosis::Update(_) => ErrorKind::InvalidUpdate,
-            Diagnosis::Stopped(reason) | Diagnosis::Stuck(LiveStop::Method(reason)) => {
-                ErrorKind::of_stop(reason)
+            Diagnosis::Stopped(reason) | Diagnosis::Stuck(StrategyError::Method(reason)) => {
+                ErrorKind::from_stop_reason(reason)
             }
-            Diagnosis::Stuck(LiveStop::SetUpLost { .. }) => ErrorKind::Internal,
-            Diagnosis::Refused(_) | Diagnosis::Stuck(_) => ErrorKind::UnsuitableMethod,
+            Diagnosis::Stuck(StrategyError::SetupLost { .. }) => ErrorKind::Internal,
+            Diagnosis::Rejected(_) | Diagnosis::Stuck(_) => ErrorKind::UnsuitableMethod,
             Diagnosis::Cancelled => ErrorKind::Cancelled,
         }
     }
@@ -180,12 +182,12 @@ impl Error {
         Self(Box::new(Details { diagnosis, hint, undetermined: vec![] }))
     }
 
-    pub(crate) fn of_stop(reason: &StopReason, others: OtherMethods) -> Self {
-        Self::new(Diagnosis::Stopped(reason.clone()), hint::for_stop(reason, others))
+    pub(crate) fn from_stop_reason(reason: &StopReason, alternative: AlternativeMethod) -> Self {
+        Self::new(Diagnosis::Stopped(reason.clone()), hint::for_stop_reason(reason, alternative))
     }
 
-    pub(crate) fn of_live_stop(stop: &LiveStop, requested: MethodName) -> Self {
-        Self::new(Diagnosis::Stuck(stop.clone()), Some(hint::for_live_stop(stop, requested)))
+    pub(crate) fn from_strategy_error(stop: &StrategyError, requested: MethodName) -> Self {
+        Self::new(Diagnosis::Stuck(stop.clone()), Some(hint::for_strategy_error(stop, requested)))
     }
 
     pub(crate) fn with_undetermined(mut self, parts: &[Undetermined]) -> Self {
@@ -198,10 +200,10 @@ impl Error {
 impl From<Diagnosis> for Error {
     fn from(diagnosis: Diagnosis) -> Self {
         let hint = match &diagnosis {
-            Diagnosis::Refused(refusal) => hint::for_refusal(refusal),
+            Diagnosis::Rejected(error) => hint::for_method_error(error),
             Diagnosis::NotLive(_) => Some("rescale the system, or solve it once".to_owned()),
-            Diagnosis::Stopped(reason) => hint::for_stop(reason, OtherMethods::None),
-            Diagnosis::Stuck(stop) => Some(hint::for_live_stop(stop, MethodName::Hybrid)),
+            Diagnosis::Stopped(reason) => hint::for_stop_reason(reason, AlternativeMethod::None),
+            Diagnosis::Stuck(stop) => Some(hint::for_strategy_error(stop, MethodName::Hybrid)),
             Diagnosis::System(_) | Diagnosis::Update(_) | Diagnosis::Cancelled => None,
         };
         Self::new(diagnosis, hint)

@@ -1,37 +1,42 @@
 //! Hints: what the caller can do about an error.
 
-use crate::cold::OtherMethods;
-use crate::live::report::LiveStop;
+use crate::cold::AlternativeMethod;
+use crate::live::report::StrategyError;
 use crate::types::options::MethodName;
-use crate::types::outcome::{Refusal, StopReason};
+use crate::types::outcome::{MethodError, StopReason};
 
 /// Returns the hint for a method that cannot start.
-pub(crate) fn for_refusal(refusal: &Refusal) -> Option<String> {
-    match refusal {
-        Refusal::ZeroDiagonal { instead, .. }
-        | Refusal::NotSymmetric { instead, .. }
-        | Refusal::NotPositiveDefinite { instead, .. }
-        | Refusal::WrongClass { instead, .. } => {
-            Some(format!("use method `{instead}`, which chooses for you"))
+pub(crate) fn for_method_error(error: &MethodError) -> Option<String> {
+    match error {
+        MethodError::ZeroDiagonal { alternative, .. }
+        | MethodError::NotSymmetric { alternative, .. }
+        | MethodError::NotPositiveDefinite { alternative, .. }
+        | MethodError::UnsuitableMatrix { alternative, .. } => {
+            Some(format!("use method `{alternative}`, which chooses for you"))
         }
-        Refusal::UselessPreconditioner { .. } => {
+        MethodError::UnsupportedPreconditioner { .. } => {
             Some("leave `preconditioner` out: the method chooses one that it can use".to_owned())
         }
-        Refusal::GuessLength { .. } | Refusal::GuessNotFinite { .. } | Refusal::Option(_) => None,
+        MethodError::GuessLength { .. }
+        | MethodError::GuessNotFinite { .. }
+        | MethodError::Option(_) => None,
     }
 }
 
 /// Returns the hint for a solve that stopped. There is none if the caller set the limit that was reached. Another method
 /// is recommended only if it was seen to solve the system, or with the remark that it was not tried.
-pub(crate) fn for_stop(reason: &StopReason, others: OtherMethods) -> Option<String> {
+pub(crate) fn for_stop_reason(
+    reason: &StopReason,
+    alternative: AlternativeMethod,
+) -> Option<String> {
     match reason {
-        StopReason::IterationLimit { .. } => match others {
-            OtherMethods::Hybrid(_) | OtherMethods::Unpreconditioned(_) => for_other_methods(others),
-            OtherMethods::Untried | OtherMethods::None => None,
+        StopReason::IterationLimit { .. } => match alternative {
+            AlternativeMethod::Hybrid(_) | AlternativeMethod::Unpreconditioned(_) => for_alternative(alternative),
+            AlternativeMethod::Untried | AlternativeMethod::None => None,
         },
-        StopReason::PrecisionLimit { .. } => match others {
-            OtherMethods::Hybrid(_) | OtherMethods::Unpreconditioned(_) => for_other_methods(others),
-            OtherMethods::Untried | OtherMethods::None => Some(
+        StopReason::PrecisionLimit { .. } => match alternative {
+            AlternativeMethod::Hybrid(_) | AlternativeMethod::Unpreconditioned(_) => for_alternative(alternative),
+            AlternativeMethod::Untried | AlternativeMethod::None => Some(
                 "take x as it is, this method comes no closer in numbers of 64 bits; or raise the tolerance"
                     .to_owned(),
             ),
@@ -50,7 +55,7 @@ pub(crate) fn for_stop(reason: &StopReason, others: OtherMethods) -> Option<Stri
                 "raise the memory limit to at least {} MiB",
                 needed_bytes.div_ceil(1 << 20)
             );
-            Some(match for_other_methods(others) {
+            Some(match for_alternative(alternative) {
                 Some(other) => format!("{other}; or {raise}"),
                 None => raise,
             })
@@ -59,20 +64,20 @@ pub(crate) fn for_stop(reason: &StopReason, others: OtherMethods) -> Option<Stri
         | StopReason::Indefinite { .. }
         | StopReason::Diverged { .. }
         | StopReason::Stagnated { .. }
-        | StopReason::Unsuited { .. } => for_other_methods(others),
+        | StopReason::Unsuitable { .. } => for_alternative(alternative),
     }
 }
 
-fn for_other_methods(others: OtherMethods) -> Option<String> {
-    match others {
-        OtherMethods::None => None,
-        OtherMethods::Unpreconditioned(method) => Some(format!(
+fn for_alternative(alternative: AlternativeMethod) -> Option<String> {
+    match alternative {
+        AlternativeMethod::None => None,
+        AlternativeMethod::Unpreconditioned(method) => Some(format!(
             "leave the preconditioner out: `{method}` then chooses one by itself and solves this system"
         )),
-        OtherMethods::Hybrid(method) => {
+        AlternativeMethod::Hybrid(method) => {
             Some(format!("use method `hybrid`: it solves this system, with `{method}`"))
         }
-        OtherMethods::Untried => Some(
+        AlternativeMethod::Untried => Some(
             "try method `hybrid`, which goes on with another method where one fails; this system is \
              too large to find out beforehand whether one solves it"
                 .to_owned(),
@@ -80,10 +85,10 @@ fn for_other_methods(others: OtherMethods) -> Option<String> {
     }
 }
 
-/// Returns the hint for a version of a live system that no strategy solves. `is_self` is the requested method.
-pub(crate) fn for_live_stop(stop: &LiveStop, asked: MethodName) -> String {
-    let change = "update the system again: every update starts a new attempt";
-    let hybrid = match asked {
+/// Returns the hint for a version of a live system that no strategy solves. `requested` is the requested method.
+pub(crate) fn for_strategy_error(stop: &StrategyError, requested: MethodName) -> String {
+    let retry = "update the system again: every update starts a new attempt";
+    let hybrid = match requested {
         MethodName::Hybrid => None,
         _ => Some(
             "try method `hybrid`, which switches to another method when one fails; it was not tried on this system"
@@ -91,19 +96,21 @@ pub(crate) fn for_live_stop(stop: &LiveStop, asked: MethodName) -> String {
         ),
     };
     let other = match stop {
-        LiveStop::Method(reason) => for_stop(reason, OtherMethods::None).or(match reason {
-            StopReason::IterationLimit { .. } => None,
-            _ => hybrid,
-        }),
-        LiveStop::Refused(_) | LiveStop::DominanceLost { .. } => hybrid,
-        LiveStop::NoRelaxationProof { .. }
-        | LiveStop::Relaxation(_)
-        | LiveStop::FactorUpdate(_)
-        | LiveStop::NoPath { .. }
-        | LiveStop::SetUpLost { .. } => None,
+        StrategyError::Method(reason) => {
+            for_stop_reason(reason, AlternativeMethod::None).or(match reason {
+                StopReason::IterationLimit { .. } => None,
+                _ => hybrid,
+            })
+        }
+        StrategyError::Rejected(_) | StrategyError::DominanceLost { .. } => hybrid,
+        StrategyError::NoRelaxationProof { .. }
+        | StrategyError::Relaxation(_)
+        | StrategyError::FactorUpdate(_)
+        | StrategyError::NoFactorUpdate { .. }
+        | StrategyError::SetupLost { .. } => None,
     };
     match other {
-        Some(other) => format!("{change}; or {other}"),
-        None => change.to_owned(),
+        Some(other) => format!("{retry}; or {other}"),
+        None => retry.to_owned(),
     }
 }

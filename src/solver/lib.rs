@@ -27,7 +27,7 @@
 //! | keep a system solved | [`Solver`], [`Update`] |
 //! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
-//! | know how accurate `x` is | [`StatedBound`], [`Accuracy`] |
+//! | know how accurate `x` is | [`ErrorBound`], [`Accuracy`] |
 //! | bound the time of a call, or interrupt it | [`Solver::step`], [`CancelToken`] |
 //! | handle a singular system or bad input | [`Error`], [`Undetermined`] |
 //! | generate test systems | [`gallery`] |
@@ -98,8 +98,8 @@ pub use sparse::input::Matrix;
 pub use sparse::system::CsrMatrix;
 /// The version of `sprs` whose matrices this crate accepts.
 pub use sprs;
-pub use types::accuracy::{Accuracy, BoundKind, StatedBound};
+pub use types::accuracy::{Accuracy, BoundKind, ErrorBound};
 pub use types::cancel::CancelToken;
-pub use types::options::{MethodName, Options, PreconditionerName, Sweep, UnknownName};
+pub use types::options::{MethodName, Options, ParseNameError, PreconditionerName, Sweep};
 pub use types::undetermined::{Freedom, Undetermined};
 pub use types::update::{Change, Update};

@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use crate::analysis::Analysis;
-use crate::cold::{Engine, Selection};
+use crate::cold::{ColdSolve, Selection};
 use crate::error::{Diagnosis, Error};
-use crate::live::engine::{LiveEngine, SetUp, SetUpJob};
 use crate::live::planner;
-use crate::live::solve::{LiveSolve, Next, StepReport};
+use crate::live::solve::{LiveSolve, NextStep, StepReport};
+use crate::live::state::{LiveState, SetupJob, SetupResult};
 use crate::sparse::system::LinearSystem;
 use crate::types::accuracy::Accuracy;
 use crate::types::options::Options;
@@ -31,7 +31,7 @@ pub enum Mode {
 }
 
 pub(crate) enum Phase {
-    Cold(Box<Engine>),
+    Cold(Box<ColdSolve>),
     Live(Box<LiveSolve>),
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Phases {
     current: Option<Phase>,
     pub mode: Mode,
     /// The version of the system before its first update.
-    pub first_version: u64,
+    pub initial_version: u64,
 }
 
 impl Phases {
@@ -53,21 +53,21 @@ impl Phases {
         mode: Mode,
     ) -> Result<Self, Error> {
         let cold = match mode {
-            Mode::Once | Mode::Live => Engine::new(system, analysis, guess, options),
-            Mode::Restored => Engine::for_live(system, analysis, guess, options),
+            Mode::Once | Mode::Live => ColdSolve::new(system, analysis, guess, options),
+            Mode::Restored => ColdSolve::for_live(system, analysis, guess, options),
         };
-        let mut cold = cold.map_err(Diagnosis::Refused)?;
+        let mut cold = cold.map_err(Diagnosis::Rejected)?;
         if mode == Mode::Live {
-            cold.aim_for_updates();
+            cold.tighten_for_updates();
         }
         if mode != Mode::Once {
-            LiveEngine::admits(&cold).map_err(Diagnosis::NotLive)?;
+            LiveState::check_supported(&cold).map_err(Diagnosis::NotLive)?;
         }
-        Ok(Self::of_cold(cold, mode))
+        Ok(Self::from_cold(cold, mode))
     }
 
-    pub fn of_cold(cold: Engine, mode: Mode) -> Self {
-        Self { current: Some(Phase::Cold(Box::new(cold))), mode, first_version: 0 }
+    pub fn from_cold(cold: ColdSolve, mode: Mode) -> Self {
+        Self { current: Some(Phase::Cold(Box::new(cold))), mode, initial_version: 0 }
     }
 
     pub fn get(&self) -> &Phase {
@@ -85,10 +85,13 @@ impl Phases {
     /// Enters the live phase, unless it has begun. O(nnz), once.
     pub fn go_live(&mut self) -> Result<&mut LiveSolve, Error> {
         if let Phase::Cold(cold) = self.get() {
-            LiveEngine::admits(cold).map_err(Diagnosis::NotLive)?;
+            LiveState::check_supported(cold).map_err(Diagnosis::NotLive)?;
         }
-        if let Some(Phase::Cold(cold)) = self.current.take_if(|it| matches!(it, Phase::Cold(_))) {
-            let live = LiveSolve::of(*cold, self.first_version).expect("it was just admitted");
+        if let Some(Phase::Cold(cold)) =
+            self.current.take_if(|phase| matches!(phase, Phase::Cold(_)))
+        {
+            let live =
+                LiveSolve::from_cold(*cold, self.initial_version).expect("it was just admitted");
             self.current = Some(Phase::Live(Box::new(live)));
         }
         match self.get_mut() {
@@ -97,14 +100,14 @@ impl Phases {
         }
     }
 
-    pub fn next(&self) -> Option<Next> {
+    pub fn next(&self) -> Option<NextStep> {
         match self.get() {
-            Phase::Cold(cold) if cold.outcome().is_some() || cold.waits_for_set_up() => None,
-            Phase::Cold(cold) if self.detaches() => {
-                Some(Next { work: copy_work(cold), is_set_up: false })
+            Phase::Cold(cold) if cold.outcome().is_some() || cold.is_awaiting_setup() => None,
+            Phase::Cold(cold) if self.will_detach() => {
+                Some(NextStep { work: copy_work(cold), is_setup: false })
             }
             Phase::Cold(cold) => {
-                Some(Next { work: cold.next_step_work(), is_set_up: !cold.is_set_up() })
+                Some(NextStep { work: cold.next_step_work(), is_setup: !cold.is_ready() })
             }
             Phase::Live(live) => live.next(),
         }
@@ -117,62 +120,66 @@ impl Phases {
     }
 
     /// Whether the next step of a cold solve detaches a setup.
-    pub fn detaches(&self) -> bool {
+    pub fn will_detach(&self) -> bool {
         let Phase::Cold(cold) = self.get() else { return false };
         let is_long = |work| planner::is_background(timer::modeled_time(work), work);
         self.mode != Mode::Once && cold.can_detach() && is_long(cold.next_step_work())
     }
 
     pub fn advance(&mut self, timer: &mut dyn Timer) -> StepReport {
-        let (detaches, version) = (self.detaches(), self.first_version);
+        let (will_detach, version) = (self.will_detach(), self.initial_version);
         match self.get_mut() {
-            Phase::Cold(cold) if cold.waits_for_set_up() => StepReport::Idle,
-            Phase::Cold(cold) if detaches => {
-                let job = SetUpJob::of_solve(cold, version).expect("it can be detached");
+            Phase::Cold(cold) if cold.is_awaiting_setup() => StepReport::Idle,
+            Phase::Cold(cold) if will_detach => {
+                let job = SetupJob::for_cold_solve(cold, version).expect("it can be detached");
                 timer.lap(copy_work(cold));
                 StepReport::Detached(Box::new(job))
             }
             Phase::Cold(cold) => {
                 let predicted = cold.next_step_work();
-                timed(cold.step(), predicted, timer)
+                time_step(cold.step(), predicted, timer)
             }
             Phase::Live(live) => live.advance(timer),
         }
     }
 
-    pub fn take_over(
+    pub fn install_setup(
         &mut self,
-        set_up: Result<SetUp, &str>,
-        took: Duration,
+        setup: Result<SetupResult, &str>,
+        elapsed: Duration,
         timer: &mut dyn Timer,
     ) -> StepReport {
-        match (self.get_mut(), set_up) {
-            (Phase::Cold(cold), Ok(set_up)) => match set_up.bring_home(cold) {
-                Some(Step::Prepared(preparation)) => StepReport::Prepared { preparation, took },
-                Some(step) => timed(step, Work::default(), timer),
+        match (self.get_mut(), setup) {
+            (Phase::Cold(cold), Ok(setup)) => match setup.install_into(cold) {
+                Some(Step::Prepared(preparation)) => StepReport::Prepared { preparation, elapsed },
+                Some(step) => time_step(step, Work::default(), timer),
                 None => StepReport::Idle,
             },
             (Phase::Cold(cold), Err(failure)) => {
-                cold.lose_set_up();
+                cold.abandon_setup();
                 let description = format!("a set-up is made again: {failure}");
                 let preparation = Preparation { description, work: Work::default() };
-                StepReport::Prepared { preparation, took }
+                StepReport::Prepared { preparation, elapsed }
             }
-            (Phase::Live(live), set_up) => live.take_over(set_up, took),
+            (Phase::Live(live), setup) => live.install_setup(setup, elapsed),
         }
     }
 
     pub fn error(&self) -> Option<Error> {
         let error = match self.get() {
             Phase::Cold(cold) => match cold.outcome()? {
-                Outcome::Stopped(reason) => Error::of_stop(reason, cold.try_other_methods()),
+                Outcome::Stopped(reason) => {
+                    Error::from_stop_reason(reason, cold.find_alternative_method())
+                }
                 Outcome::Converged { .. } => return None,
             },
-            Phase::Live(live) => Error::of_live_stop(live.stop()?, live.engine().options().method),
+            Phase::Live(live) => {
+                Error::from_strategy_error(live.stop()?, live.state().options().method)
+            }
         };
         let undetermined = match self.get() {
             Phase::Cold(cold) => cold.undetermined(),
-            Phase::Live(live) => live.engine().undetermined(),
+            Phase::Live(live) => live.state().undetermined(),
         };
         Some(error.with_undetermined(undetermined))
     }
@@ -180,48 +187,48 @@ impl Phases {
     pub fn accuracy(&mut self) -> Option<Accuracy> {
         match self.get_mut() {
             Phase::Cold(cold) => cold.outcome().is_some().then(|| cold.accuracy()),
-            Phase::Live(live) => Some(live.engine_mut().accuracy()),
+            Phase::Live(live) => Some(live.state_mut().accuracy()),
         }
     }
 
     pub fn version(&self) -> u64 {
         match self.get() {
-            Phase::Cold(_) => self.first_version,
-            Phase::Live(live) => live.engine().version(),
+            Phase::Cold(_) => self.initial_version,
+            Phase::Live(live) => live.state().version(),
         }
     }
 
     pub fn selection(&self) -> &Selection {
         match self.get() {
             Phase::Cold(cold) => cold.selection(),
-            Phase::Live(live) => live.engine().selection(),
+            Phase::Live(live) => live.state().selection(),
         }
     }
 
     pub fn iteration(&self) -> u64 {
         match self.get() {
             Phase::Cold(cold) => cold.iteration(),
-            Phase::Live(live) => live.engine().iteration(),
+            Phase::Live(live) => live.state().iteration(),
         }
     }
 }
 
 /// Times a step of a cold solve. A step that reports no work of its own is charged what was `predicted`.
-fn timed(step: Step, predicted: Work, timer: &mut dyn Timer) -> StepReport {
+fn time_step(step: Step, predicted: Work, timer: &mut dyn Timer) -> StepReport {
     match step {
         Step::Prepared(preparation) => {
-            StepReport::Prepared { took: timer.lap(preparation.work), preparation }
+            StepReport::Prepared { elapsed: timer.lap(preparation.work), preparation }
         }
         Step::Iterated(progress) => {
-            StepReport::Iterated { progress, took: timer.lap(progress.work) }
+            StepReport::Iterated { progress, elapsed: timer.lap(progress.work) }
         }
-        Step::Switched(switch) => StepReport::Switched { switch, took: timer.lap(predicted) },
-        Step::Finished(outcome) => StepReport::Finished { outcome, took: timer.lap(predicted) },
+        Step::Switched(switch) => StepReport::Switched { switch, elapsed: timer.lap(predicted) },
+        Step::Finished(outcome) => StepReport::Finished { outcome, elapsed: timer.lap(predicted) },
     }
 }
 
 /// The work of copying the system.
-fn copy_work(cold: &Engine) -> Work {
+fn copy_work(cold: &ColdSolve) -> Work {
     let system = cold.system();
     Work { nonzeros: (system.nonzeros() + system.order()) as u64, flops: 0 }
 }

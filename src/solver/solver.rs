@@ -9,7 +9,7 @@ use crate::live::solve::StepReport;
 use crate::phase::{Mode, Phase, Phases};
 use crate::sparse::input::Matrix;
 use crate::sparse::system::{CsrMatrix, LinearSystem};
-use crate::types::accuracy::{Accuracy, StatedBound};
+use crate::types::accuracy::{Accuracy, ErrorBound};
 use crate::types::cancel::CancelToken;
 use crate::types::options::{MethodName, Options};
 use crate::types::outcome::Outcome;
@@ -39,7 +39,7 @@ pub fn solve(
     b: impl Into<Vec<f64>>,
     options: Options,
 ) -> Result<Solution, Error> {
-    let mut solver = Solver::of(a.into(), b.into(), None, options, Mode::Once)?;
+    let mut solver = Solver::with_mode(a.into(), b.into(), None, options, Mode::Once)?;
     solver.settle()?;
     Ok(solver.solution())
 }
@@ -62,7 +62,7 @@ pub struct Solution {
 
 impl Solution {
     /// Returns the upper bound on the absolute error of each entry of `x`.
-    pub fn error_bound(&self) -> StatedBound {
+    pub fn error_bound(&self) -> ErrorBound {
         self.accuracy.error_bound
     }
 }
@@ -109,7 +109,7 @@ impl Solver {
         b: impl Into<Vec<f64>>,
         options: Options,
     ) -> Result<Self, Error> {
-        Self::of(a.into(), b.into(), None, options, Mode::Live)
+        Self::with_mode(a.into(), b.into(), None, options, Mode::Live)
     }
 
     /// Creates a solver like [`new`](Self::new) that starts from `x0`, of length n. A guess that is worse than zero
@@ -123,10 +123,10 @@ impl Solver {
         x0: impl Into<Vec<f64>>,
         options: Options,
     ) -> Result<Self, Error> {
-        Self::of(a.into(), b.into(), Some(x0.into()), options, Mode::Live)
+        Self::with_mode(a.into(), b.into(), Some(x0.into()), options, Mode::Live)
     }
 
-    fn of(
+    fn with_mode(
         a: Matrix,
         b: Vec<f64>,
         guess: Option<Vec<f64>>,
@@ -134,11 +134,11 @@ impl Solver {
         mode: Mode,
     ) -> Result<Self, Error> {
         let system = a.into_system(b).map_err(Diagnosis::System)?;
-        let analysis = Analysis::of(&system);
-        Self::analyzed(system, analysis, guess, options, mode)
+        let analysis = Analysis::new(&system);
+        Self::from_analysis(system, analysis, guess, options, mode)
     }
 
-    pub(crate) fn analyzed(
+    pub(crate) fn from_analysis(
         system: LinearSystem,
         analysis: Analysis,
         guess: Option<Vec<f64>>,
@@ -150,8 +150,12 @@ impl Solver {
     }
 
     #[cfg(test)]
-    pub(crate) fn of_cold(cold: crate::cold::Engine) -> Self {
-        Self { phases: Phases::of_cold(cold, Mode::Live), cancel: CancelToken::new(), clock: None }
+    pub(crate) fn from_cold(cold: crate::cold::ColdSolve) -> Self {
+        Self {
+            phases: Phases::from_cold(cold, Mode::Live),
+            cancel: CancelToken::new(),
+            clock: None,
+        }
     }
 
     /// Applies all edits of `update` or none, and returns the new [`version`](Self::version).
@@ -167,7 +171,7 @@ impl Solver {
     pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
         let live = self.phases.go_live()?;
         live.apply(update).map_err(Diagnosis::Update)?;
-        Ok(live.engine().version())
+        Ok(live.state().version())
     }
 
     /// Works until `x` solves the current system and the solver is [idle](Status::Idle).
@@ -213,9 +217,9 @@ impl Solver {
                 return Err(Diagnosis::Cancelled.into());
             }
             if let StepReport::Detached(job) = self.phases.advance(&mut timer) {
-                let set_up = job.run();
-                let took = timer.lap(set_up.work());
-                self.phases.take_over(Ok(set_up), took, &mut timer);
+                let setup = job.run();
+                let elapsed = timer.lap(setup.work());
+                self.phases.install_setup(Ok(setup), elapsed, &mut timer);
             }
             if timer.total().nonzeros >= budget {
                 break;
@@ -233,7 +237,7 @@ impl Solver {
     pub fn is_settled(&self) -> bool {
         match self.phases.get() {
             Phase::Cold(cold) => matches!(cold.outcome(), Some(Outcome::Converged { .. })),
-            Phase::Live(live) => live.engine().is_settled(),
+            Phase::Live(live) => live.state().is_settled(),
         }
     }
 
@@ -241,20 +245,20 @@ impl Solver {
     pub fn x(&mut self) -> Vec<f64> {
         match self.phases.get_mut() {
             Phase::Cold(cold) => cold.solution().to_vec(),
-            Phase::Live(live) => live.engine().copy_x(),
+            Phase::Live(live) => live.state().copy_x(),
         }
     }
 
     /// Returns `x[index]` and a bound on its error, or `None` if `index ≥ n`. The first read after an update may take
     /// O(nnz) to compute the bound. Further reads of a settled system with a proven bound take O(1).
-    pub fn entry(&mut self, index: usize) -> Option<(f64, StatedBound)> {
+    pub fn entry(&mut self, index: usize) -> Option<(f64, ErrorBound)> {
         match self.phases.get_mut() {
             Phase::Cold(cold) => {
                 let value = *cold.solution().get(index)?;
-                let StatedBound { kind, absolute, .. } = cold.current_error_bound();
-                Some((value, StatedBound::stated(kind, absolute, value)))
+                let ErrorBound { kind, absolute, .. } = cold.current_error_bound();
+                Some((value, ErrorBound::new(kind, absolute, value)))
             }
-            Phase::Live(live) => live.engine_mut().read(index),
+            Phase::Live(live) => live.state_mut().read(index),
         }
     }
 
@@ -263,10 +267,10 @@ impl Solver {
     ///
     /// A proven bound holds at any time, also while updates are not settled. An estimated bound is meant for a settled
     /// system: a pending update can excite a direction of `A` that the estimate has not seen yet.
-    pub fn error_bound(&mut self) -> StatedBound {
+    pub fn error_bound(&mut self) -> ErrorBound {
         match self.phases.get_mut() {
             Phase::Cold(cold) => cold.current_error_bound(),
-            Phase::Live(live) => live.engine_mut().error_bound(),
+            Phase::Live(live) => live.state_mut().error_bound(),
         }
     }
 
@@ -274,7 +278,7 @@ impl Solver {
     pub fn residual_norm(&mut self) -> f64 {
         match self.phases.get_mut() {
             Phase::Cold(cold) => cold.true_residual_norm(),
-            Phase::Live(live) => live.engine_mut().measure(),
+            Phase::Live(live) => live.state_mut().measure(),
         }
     }
 
@@ -282,7 +286,7 @@ impl Solver {
     pub fn solution(&mut self) -> Solution {
         let residual_norm = self.residual_norm();
         let accuracy = self.phases.accuracy();
-        let accuracy = accuracy.unwrap_or_else(|| Accuracy::of_bound(self.error_bound()));
+        let accuracy = accuracy.unwrap_or_else(|| Accuracy::from_bound(self.error_bound()));
         let (method, iterations) = (self.phases.selection().method, self.phases.iteration());
         Solution { x: self.x(), residual_norm, accuracy, method, iterations }
     }
@@ -296,7 +300,7 @@ impl Solver {
     pub fn rhs(&self) -> &[f64] {
         match self.phases.get() {
             Phase::Cold(cold) => cold.system().rhs(),
-            Phase::Live(live) => live.engine().live().rhs(),
+            Phase::Live(live) => live.state().system().rhs(),
         }
     }
 
@@ -304,7 +308,7 @@ impl Solver {
     pub fn matrix(&self) -> CsrMatrix {
         match self.phases.get() {
             Phase::Cold(cold) => cold.system().matrix().clone(),
-            Phase::Live(live) => live.engine().live().matrix().to_matrix(),
+            Phase::Live(live) => live.state().system().matrix().to_matrix(),
         }
     }
 
@@ -317,7 +321,7 @@ impl Solver {
     pub fn options(&self) -> &Options {
         match self.phases.get() {
             Phase::Cold(cold) => cold.options(),
-            Phase::Live(live) => live.engine().options(),
+            Phase::Live(live) => live.state().options(),
         }
     }
 
@@ -325,8 +329,8 @@ impl Solver {
     /// [`ErrorKind::Cancelled`](crate::ErrorKind::Cancelled) instead of working, while `token` is cancelled.
     pub fn set_cancel_token(&mut self, token: CancelToken) {
         match self.phases.get_mut() {
-            Phase::Cold(cold) => cold.heed(token.clone()),
-            Phase::Live(live) => live.engine_mut().heed(token.clone()),
+            Phase::Cold(cold) => cold.set_cancel_token(token.clone()),
+            Phase::Live(live) => live.state_mut().set_cancel_token(token.clone()),
         }
         self.cancel = token;
     }

@@ -7,33 +7,33 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::ids::FrameSequence;
-use crate::protocol::announcement::Announcement;
+use crate::protocol::published_frames::PublishedFrames;
 
 /// Frames without a gap up to the latest, within a limit of memory, as they were announced.
 #[derive(Debug)]
 pub struct FrameHistory {
-    announcements: VecDeque<Arc<Announcement>>,
+    published: VecDeque<Arc<PublishedFrames>>,
     /// The latest so many may hold texts.
-    with_texts: usize,
+    rendered_count: usize,
     frames: usize,
     bytes: usize,
-    bytes_max: usize,
+    max_bytes: usize,
 }
 
 impl FrameHistory {
-    pub fn new(bytes_max: usize) -> Self {
-        Self { announcements: VecDeque::new(), with_texts: 0, frames: 0, bytes: 0, bytes_max }
+    pub fn new(max_bytes: usize) -> Self {
+        Self { published: VecDeque::new(), rendered_count: 0, frames: 0, bytes: 0, max_bytes }
     }
 
     /// Adds the next frames; the oldest give way. O(1) on average.
-    pub fn push(&mut self, announcement: Arc<Announcement>) {
-        self.forget_texts();
-        self.frames += announcement.frames().len();
-        self.bytes += announcement.memory_bytes();
-        self.announcements.push_back(announcement);
-        self.with_texts += 1;
-        while self.bytes > self.bytes_max
-            && let Some(oldest) = self.announcements.pop_front()
+    pub fn push(&mut self, published: Arc<PublishedFrames>) {
+        self.release_texts();
+        self.frames += published.frames().len();
+        self.bytes += published.memory_bytes();
+        self.published.push_back(published);
+        self.rendered_count += 1;
+        while self.bytes > self.max_bytes
+            && let Some(oldest) = self.published.pop_front()
         {
             self.frames -= oldest.frames().len();
             self.bytes -= oldest.memory_bytes();
@@ -41,17 +41,17 @@ impl FrameHistory {
     }
 
     /// Frees the texts that all who listen have taken.
-    fn forget_texts(&mut self) {
-        let kept = self.announcements.len();
-        let from = kept.saturating_sub(self.with_texts);
-        let mut first_needed = kept;
-        for (at, announcement) in self.announcements.iter_mut().enumerate().skip(from) {
-            match Arc::get_mut(announcement) {
-                Some(announcement) => announcement.forget_texts(),
-                None => first_needed = first_needed.min(at),
+    fn release_texts(&mut self) {
+        let len = self.published.len();
+        let from = len.saturating_sub(self.rendered_count);
+        let mut first_needed = len;
+        for (index, published) in self.published.iter_mut().enumerate().skip(from) {
+            match Arc::get_mut(published) {
+                Some(published) => published.clear_cache(),
+                None => first_needed = first_needed.min(index),
             }
         }
-        self.with_texts = kept - first_needed;
+        self.rendered_count = len - first_needed;
     }
 
     /// The frames from this one on, `latest` being the number of the last there was; `None` where they are
@@ -60,23 +60,23 @@ impl FrameHistory {
         &mut self,
         from: FrameSequence,
         latest: FrameSequence,
-    ) -> Option<Vec<Arc<Announcement>>> {
+    ) -> Option<Vec<Arc<PublishedFrames>>> {
         let missing = latest.next().0.checked_sub(from.0)?;
         let missing = usize::try_from(missing).ok()?;
-        let mut known = self.frames.checked_sub(missing)?;
+        let mut skip = self.frames.checked_sub(missing)?;
         let mut missed = vec![];
-        for announcement in &self.announcements {
-            let frames = announcement.frames();
-            match frames.get(known..).unwrap_or_default() {
+        for published in &self.published {
+            let frames = published.frames();
+            match frames.get(skip..).unwrap_or_default() {
                 [] => {}
                 rest if rest.len() < frames.len() => {
-                    missed.push(Arc::new(Announcement::new(rest.to_vec())));
+                    missed.push(Arc::new(PublishedFrames::new(rest.to_vec())));
                 }
-                _ => missed.push(Arc::clone(announcement)),
+                _ => missed.push(Arc::clone(published)),
             }
-            known = known.saturating_sub(frames.len());
+            skip = skip.saturating_sub(frames.len());
         }
-        self.with_texts = self.with_texts.max(missed.len());
+        self.rendered_count = self.rendered_count.max(missed.len());
         Some(missed)
     }
 }
@@ -102,26 +102,26 @@ mod tests {
     }
 
     /// Of frames that were announced `together` at a time.
-    fn history(frames: u64, together: usize, kept: usize) -> FrameHistory {
+    fn history(frames: u64, group_size: usize, capacity: usize) -> FrameHistory {
         let frames: Vec<_> = (1..=frames).map(heartbeat).collect();
-        let announcements = frames.chunks(together).map(|some| Announcement::new(some.to_vec()));
-        let announcements: Vec<_> = announcements.map(Arc::new).collect();
-        let mut history = FrameHistory::new(kept / together * announcements[0].memory_bytes());
-        announcements.into_iter().for_each(|announcement| history.push(announcement));
+        let groups = frames.chunks(group_size).map(|group| PublishedFrames::new(group.to_vec()));
+        let groups: Vec<_> = groups.map(Arc::new).collect();
+        let mut history = FrameHistory::new(capacity / group_size * groups[0].memory_bytes());
+        groups.into_iter().for_each(|published| history.push(published));
         history
     }
 
     /// Their numbers, by announcement.
     fn since(history: &mut FrameHistory, from: u64, latest: u64) -> Option<Vec<Vec<u64>>> {
         let missed = history.since(FrameSequence(from), FrameSequence(latest))?;
-        let numbers = |announcement: &Arc<Announcement>| {
-            announcement.frames().iter().map(|frame| frame.sequence.0).collect()
+        let numbers = |published: &Arc<PublishedFrames>| {
+            published.frames().iter().map(|frame| frame.sequence.0).collect()
         };
         Some(missed.iter().map(numbers).collect())
     }
 
     #[test]
-    fn what_was_missed_is_there_in_full_or_not_at_all() {
+    fn replay_is_complete_or_unavailable() {
         let mut history = history(10, 1, 4);
         let mut since = |from| since(&mut history, from, 10);
         assert_eq!(since(7), Some(vec![vec![7], vec![8], vec![9], vec![10]]));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_announced_together_is_sent_so_again_or_its_rest_is() {
+    fn replay_preserves_frame_grouping() {
         let mut history = history(11, 3, 9);
         let mut since = |from| since(&mut history, from, 11);
         assert_eq!(since(4), Some(vec![vec![4, 5, 6], vec![7, 8, 9], vec![10, 11]]));
@@ -144,10 +144,10 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_kept_while_somebody_needs_it() {
-        let is_rendered_anew = |announcement: &Arc<Announcement>| {
+    fn rendered_text_is_cached_while_referenced() {
+        let needs_rendering = |published: &Arc<PublishedFrames>| {
             let mut is_new = false;
-            announcement.text(StreamFormat::Ndjson, |_| {
+            published.text(StreamFormat::Ndjson, |_| {
                 is_new = true;
                 Bytes::from_static(b"a line")
             });
@@ -155,17 +155,17 @@ mod tests {
         };
         let mut history = history(3, 1, 9);
         let missed = history.since(FrameSequence(2), FrameSequence(3)).unwrap();
-        assert!(missed.iter().all(is_rendered_anew));
-        history.push(Arc::new(Announcement::new(vec![heartbeat(4)])));
-        assert!(!missed.iter().any(is_rendered_anew));
+        assert!(missed.iter().all(needs_rendering));
+        history.push(Arc::new(PublishedFrames::new(vec![heartbeat(4)])));
+        assert!(!missed.iter().any(needs_rendering));
         drop(missed);
-        history.push(Arc::new(Announcement::new(vec![heartbeat(5)])));
+        history.push(Arc::new(PublishedFrames::new(vec![heartbeat(5)])));
         let missed = history.since(FrameSequence(2), FrameSequence(5)).unwrap();
-        assert!(missed.iter().all(is_rendered_anew));
+        assert!(missed.iter().all(needs_rendering));
     }
 
     #[test]
-    fn nothing_is_kept_where_nothing_may_be() {
+    fn zero_capacity_retains_nothing() {
         let mut history = history(3, 1, 0);
         assert_eq!(since(&mut history, 3, 3), None);
         assert_eq!(since(&mut history, 4, 3), Some(vec![]));

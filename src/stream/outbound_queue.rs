@@ -2,51 +2,51 @@
 //! the newest takes the place of the one before it and its entries are owed, so that a slow reader
 //! costs bounded memory and still gets the latest state. So do signals of convergence; acceptances of
 //! changes are added up. Which of the owed entries an update carries
-//! is decided by `owed_entries`.
+//! is decided by `pending_entries`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use weir_solver::advanced::XPartialMax;
+use weir_solver::advanced::PartialXLimit;
 
-use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::{
     ConvergenceSignal, CostsAccepted, EndReason, Frame, FrameBody, IterationUpdate, XPartial,
 };
-use crate::stream::owed_entries::OwedEntries;
+use crate::protocol::published_frames::PublishedFrames;
+use crate::stream::pending_entries::PendingEntries;
 
 /// Frames that can be conflated held before conflation starts.
-const CONFLATABLE_MAX: usize = 256;
+const MAX_CONFLATABLE: usize = 256;
 /// Entries of `x` held in updates before conflation starts, about 5 MB; one update may hold more.
-const ENTRIES_MAX: usize = 1 << 18;
+const MAX_ENTRIES: usize = 1 << 18;
 /// Frames handed over at a time, and less than one announcement more.
-const BATCH_FRAMES_MAX: usize = 128;
+const MAX_BATCH_FRAMES: usize = 128;
 /// Entries of `x` handed over at a time, unless one update holds more.
-const BATCH_ENTRIES_MAX: usize = 1 << 16;
+const MAX_BATCH_ENTRIES: usize = 1 << 16;
 
 /// What travels together, in order; at least one frame.
 #[derive(Debug)]
-pub struct FrameBatch(pub Vec<Arc<Announcement>>);
+pub struct FrameBatch(pub Vec<Arc<PublishedFrames>>);
 
 impl FrameBatch {
     pub fn frames(&self) -> impl Iterator<Item = &Arc<Frame>> {
-        self.0.iter().flat_map(|announcement| announcement.frames())
+        self.0.iter().flat_map(|published| published.frames())
     }
 
     /// Takes the end off if it has this reason, which may leave no frame. Tells whether it had.
     pub fn drop_end(&mut self, reason: EndReason) -> bool {
-        let is_it =
+        let has_reason =
             |frame: &Arc<Frame>| matches!(&frame.body, FrameBody::End(end) if end.reason == reason);
-        let Some(last) = self.0.pop_if(|last| last.frames().last().is_some_and(is_it)) else {
+        let Some(last) = self.0.pop_if(|last| last.frames().last().is_some_and(has_reason)) else {
             return false;
         };
-        self.0.extend(Announcement::each_of(&last.frames()[..last.frames().len() - 1]));
+        self.0.extend(PublishedFrames::batches(&last.frames()[..last.frames().len() - 1]));
         true
     }
 
     /// Whether nothing follows.
     pub fn is_last(&self) -> bool {
-        let last = self.0.last().and_then(|announcement| announcement.frames().last());
+        let last = self.0.last().and_then(|published| published.frames().last());
         last.is_some_and(|frame| matches!(frame.body, FrameBody::End(_)))
     }
 }
@@ -56,66 +56,66 @@ impl FrameBatch {
 #[derive(Debug)]
 pub struct OutboundQueue {
     /// What the listener has missed and the session still had. It goes first, and nothing takes its place.
-    missed: VecDeque<Arc<Announcement>>,
-    announcements: VecDeque<Arc<Announcement>>,
+    missed: VecDeque<Arc<PublishedFrames>>,
+    queue: VecDeque<Arc<PublishedFrames>>,
     /// After these, frames that only this listener gets, or gets so.
-    own: Vec<Arc<Frame>>,
+    private: Vec<Arc<Frame>>,
     /// The newest update, without entries: they are chosen when it leaves or another frame follows.
     tail: Option<Frame>,
     /// Acceptances and the newest signal that came after all frames.
     accepted: Option<Frame>,
     signal: Option<Frame>,
-    owed: OwedEntries,
+    pending: PendingEntries,
     /// Frames in `announcements` and `own` that can be conflated, and the entries of updates among them.
     conflatable: usize,
     entries: usize,
 }
 
 impl OutboundQueue {
-    pub fn new(x_partial: XPartialMax) -> Self {
+    pub fn new(x_partial: PartialXLimit) -> Self {
         Self {
             missed: VecDeque::new(),
-            announcements: VecDeque::new(),
-            own: Vec::new(),
+            queue: VecDeque::new(),
+            private: Vec::new(),
             tail: None,
             accepted: None,
             signal: None,
-            owed: OwedEntries::new(x_partial),
+            pending: PendingEntries::new(x_partial),
             conflatable: 0,
             entries: 0,
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        let is_caught_up = self.missed.is_empty() && self.announcements.is_empty();
-        is_caught_up && self.own.is_empty() && !self.has_latest()
+        let is_caught_up = self.missed.is_empty() && self.queue.is_empty();
+        is_caught_up && self.private.is_empty() && !self.has_conflated()
     }
 
     /// Has these go first. To be called before anything is pushed.
-    pub fn begin_with(&mut self, missed: Vec<Arc<Announcement>>) {
+    pub fn replay(&mut self, missed: Vec<Arc<PublishedFrames>>) {
         self.missed = missed.into();
     }
 
     /// Appends frames and tells how many of them took the place of one before. O(1) while there is room and
-    /// nothing is owed, else as [`OwedEntries::absorb`] for each.
-    pub fn push(&mut self, announcement: &Arc<Announcement>) -> u64 {
+    /// nothing is owed, else as [`PendingEntries::merge`] for each.
+    pub fn push(&mut self, published: &Arc<PublishedFrames>) -> u64 {
         if !self.is_full() {
-            self.settle_latest();
-            if self.owed.is_settled() {
-                self.close_own();
-                self.conflatable += announcement.conflatable();
-                self.entries += announcement.entries();
-                self.announcements.push_back(Arc::clone(announcement));
+            self.flush_conflated();
+            if self.pending.is_in_sync() {
+                self.flush_private();
+                self.conflatable += published.conflatable();
+                self.entries += published.entries();
+                self.queue.push_back(Arc::clone(published));
                 return 0;
             }
         }
         if self.is_full()
-            && let Some(latest) = announcement.as_one_update()
+            && let Some(latest) = published.conflated_update()
             && let FrameBody::IterationUpdate(update) = &latest.body
         {
-            return self.replace_tail(latest, update) + announcement.frames().len() as u64 - 1;
+            return self.replace_tail(latest, update) + published.frames().len() as u64 - 1;
         }
-        announcement.frames().iter().map(|frame| u64::from(self.push_one(frame))).sum()
+        published.frames().iter().map(|frame| u64::from(self.push_one(frame))).sum()
     }
 
     /// Appends a frame and tells whether it took the place of the one before it.
@@ -123,14 +123,14 @@ impl OutboundQueue {
         match &frame.body {
             FrameBody::IterationUpdate(update) => self.push_update(frame, update),
             FrameBody::CostsAccepted(accepted) if self.is_full() => {
-                self.add_acceptance(frame, *accepted)
+                self.merge_accepted(frame, *accepted)
             }
             FrameBody::ConvergenceSignal(signal) if self.is_full() => {
                 self.replace_signal(frame, *signal)
             }
             _ => {
-                self.settle_latest();
-                self.keep(Arc::clone(frame));
+                self.flush_conflated();
+                self.push_private(Arc::clone(frame));
                 false
             }
         }
@@ -138,10 +138,10 @@ impl OutboundQueue {
 
     fn push_update(&mut self, frame: &Arc<Frame>, update: &IterationUpdate) -> bool {
         if !self.is_full() {
-            self.settle_latest();
-            match self.owed.is_settled() {
-                true => self.keep(Arc::clone(frame)),
-                false => self.owe(frame, update, 0),
+            self.flush_conflated();
+            match self.pending.is_in_sync() {
+                true => self.push_private(Arc::clone(frame)),
+                false => self.set_tail(frame, update, 0),
             }
             return false;
         }
@@ -151,16 +151,16 @@ impl OutboundQueue {
     /// Makes this update the tail; tells how many updates it took the place of there, 0 or 1.
     fn replace_tail(&mut self, frame: &Frame, update: &IterationUpdate) -> u64 {
         let replaced = self.tail.take().and_then(|tail| skipped(&tail)).map(|skipped| skipped + 1);
-        self.owe(frame, update, replaced.unwrap_or(0));
+        self.set_tail(frame, update, replaced.unwrap_or(0));
         u64::from(replaced.is_some())
     }
 
-    fn add_acceptance(&mut self, frame: &Frame, latest: CostsAccepted) -> bool {
+    fn merge_accepted(&mut self, frame: &Frame, latest: CostsAccepted) -> bool {
         let before = match self.accepted.take().map(|frame| frame.body) {
-            Some(FrameBody::CostsAccepted(before)) => Some(before.replaced()),
+            Some(FrameBody::CostsAccepted(before)) => Some(before.into_skipped()),
             _ => None,
         };
-        let sum = before.unwrap_or_default().and(latest);
+        let sum = before.unwrap_or_default().merge(latest);
         self.accepted = Some(Frame { body: FrameBody::CostsAccepted(sum), ..*frame });
         before.is_some()
     }
@@ -181,20 +181,20 @@ impl OutboundQueue {
     pub fn take_batch(&mut self) -> FrameBatch {
         let mut batch = vec![];
         let (mut frames, mut entries) = (0, 0);
-        while frames < BATCH_FRAMES_MAX && entries < BATCH_ENTRIES_MAX {
+        while frames < MAX_BATCH_FRAMES && entries < MAX_BATCH_ENTRIES {
             if let Some(next) = self.missed.pop_front() {
                 frames += next.frames().len();
                 entries += next.entries();
                 batch.push(next);
                 continue;
             }
-            if self.announcements.is_empty() {
-                if self.own.is_empty() {
-                    self.settle_latest();
+            if self.queue.is_empty() {
+                if self.private.is_empty() {
+                    self.flush_conflated();
                 }
-                self.close_own();
+                self.flush_private();
             }
-            let Some(next) = self.announcements.pop_front() else { break };
+            let Some(next) = self.queue.pop_front() else { break };
             self.conflatable -= next.conflatable();
             self.entries -= next.entries();
             frames += next.frames().len();
@@ -206,49 +206,49 @@ impl OutboundQueue {
 
     fn is_full(&self) -> bool {
         let (conflatable, entries) = match &self.tail {
-            Some(_) => (self.conflatable + 1, self.entries + self.owed.next_count()),
+            Some(_) => (self.conflatable + 1, self.entries + self.pending.next_count()),
             None => (self.conflatable, self.entries),
         };
-        conflatable >= CONFLATABLE_MAX || entries >= ENTRIES_MAX
+        conflatable >= MAX_CONFLATABLE || entries >= MAX_ENTRIES
     }
 
-    fn keep(&mut self, frame: Arc<Frame>) {
+    fn push_private(&mut self, frame: Arc<Frame>) {
         self.conflatable += usize::from(frame.body.is_conflatable());
-        self.entries += frame.update_entries();
-        self.own.push(frame);
+        self.entries += frame.update_entry_count();
+        self.private.push(frame);
     }
 
-    fn close_own(&mut self) {
-        self.announcements.extend(Announcement::each_of(&self.own));
-        self.own.clear();
+    fn flush_private(&mut self) {
+        self.queue.extend(PublishedFrames::batches(&self.private));
+        self.private.clear();
     }
 
     /// Makes this update the tail, in the place of `replaced` older ones.
-    fn owe(&mut self, frame: &Frame, update: &IterationUpdate, replaced: u64) {
-        self.owed.absorb(&update.x_partial);
+    fn set_tail(&mut self, frame: &Frame, update: &IterationUpdate, replaced: u64) {
+        self.pending.merge(&update.x_partial);
         let skipped = update.skipped + replaced;
         let tail = IterationUpdate { x_partial: XPartial::default(), skipped, ..*update };
         self.tail = Some(Frame { body: FrameBody::IterationUpdate(Box::new(tail)), ..*frame });
     }
 
-    fn has_latest(&self) -> bool {
+    fn has_conflated(&self) -> bool {
         self.tail.is_some() || self.accepted.is_some() || self.signal.is_some()
     }
 
     /// Appends what could still have been conflated, in the order of its numbers; the tail gets its
     /// entries now that nothing takes its place any more.
-    fn settle_latest(&mut self) {
-        if !self.has_latest() {
+    fn flush_conflated(&mut self) {
+        if !self.has_conflated() {
             return;
         }
         if let Some(Frame { body: FrameBody::IterationUpdate(update), .. }) = &mut self.tail {
-            update.x_partial = self.owed.take();
-            update.withheld = self.owed.withheld();
+            update.x_partial = self.pending.take();
+            update.withheld = self.pending.withheld();
         }
         let mut latest = [self.tail.take(), self.accepted.take(), self.signal.take()];
         latest.sort_by_key(|frame| frame.as_ref().map(|frame| frame.sequence));
         for frame in latest.into_iter().flatten() {
-            self.keep(Arc::new(frame));
+            self.push_private(Arc::new(frame));
         }
     }
 }
@@ -288,7 +288,7 @@ mod tests {
         let x_partial = XPartial {
             indices: entries.iter().map(|entry| entry.0).collect(),
             values: entries.iter().map(|entry| entry.1).collect(),
-            before: vec![],
+            previous: vec![],
         };
         limited_update(sequence, x_partial)
     }
@@ -318,7 +318,7 @@ mod tests {
     }
 
     fn push(queue: &mut OutboundQueue, frame: Arc<Frame>) -> u64 {
-        queue.push(&Arc::new(Announcement::new(vec![frame])))
+        queue.push(&Arc::new(PublishedFrames::new(vec![frame])))
     }
 
     fn take(queue: &mut OutboundQueue) -> Vec<Arc<Frame>> {
@@ -332,19 +332,19 @@ mod tests {
     }
 
     #[test]
-    fn what_was_announced_together_reaches_a_listener_that_keeps_up_as_it_was() {
+    fn fast_subscriber_shares_published_frames() {
         let frames: Vec<_> = (1..=5).map(|sequence| update(sequence, &[(0, 1.0)])).collect();
-        let announcement = Arc::new(Announcement::new(frames));
-        let mut queue = OutboundQueue::new(XPartialMax::AtMost(3));
-        assert_eq!(queue.push(&announcement), 0);
+        let published = Arc::new(PublishedFrames::new(frames));
+        let mut queue = OutboundQueue::new(PartialXLimit::AtMost(3));
+        assert_eq!(queue.push(&published), 0);
         let batch = queue.take_batch();
-        assert!(Arc::ptr_eq(&batch.0[0], &announcement));
+        assert!(Arc::ptr_eq(&batch.0[0], &published));
         assert!(queue.is_empty());
     }
 
     #[test]
-    fn a_full_queue_keeps_facts_and_the_newest_state_and_counts_what_it_skipped() {
-        let mut queue = OutboundQueue::new(XPartialMax::All);
+    fn full_queue_conflates_only_updates_and_counts_skipped() {
+        let mut queue = OutboundQueue::new(PartialXLimit::All);
         push(&mut queue, heartbeat(1));
         for sequence in 2..1_000 {
             push(&mut queue, update(sequence, &[(0, sequence as f64)]));
@@ -353,31 +353,31 @@ mod tests {
         push(&mut queue, update(1_001, &[]));
         let frames = drain(&mut queue);
         // One that stands for all that there was no room for, the second fact, and what came after it.
-        assert_eq!(frames.len(), 1 + CONFLATABLE_MAX + 1 + 1 + 1);
-        assert_eq!(frames[CONFLATABLE_MAX + 2].sequence, FrameSequence(1_000));
-        let FrameBody::IterationUpdate(last) = &frames[CONFLATABLE_MAX + 1].body else { panic!() };
+        assert_eq!(frames.len(), 1 + MAX_CONFLATABLE + 1 + 1 + 1);
+        assert_eq!(frames[MAX_CONFLATABLE + 2].sequence, FrameSequence(1_000));
+        let FrameBody::IterationUpdate(last) = &frames[MAX_CONFLATABLE + 1].body else { panic!() };
         assert_eq!((last.iteration, last.x_partial.values[0]), (999, 999.0));
-        assert_eq!(last.skipped, 997 - CONFLATABLE_MAX as u64);
+        assert_eq!(last.skipped, 997 - MAX_CONFLATABLE as u64);
     }
 
     #[test]
-    fn large_updates_are_conflated_by_their_size_and_travel_one_by_one() {
+    fn large_updates_are_conflated_by_size_and_sent_singly() {
         let all: Vec<(u32, f64)> = (0..100_000).map(|index| (index, 1.0)).collect();
-        let mut queue = OutboundQueue::new(XPartialMax::All);
+        let mut queue = OutboundQueue::new(PartialXLimit::All);
         for sequence in 1..100 {
             push(&mut queue, update(sequence, &all));
         }
         let first = take(&mut queue);
         assert_eq!(first.len(), 1);
         let rest = drain(&mut queue);
-        assert!(rest.len() <= ENTRIES_MAX / 100_000 + 1, "{} updates were held", rest.len());
+        assert!(rest.len() <= MAX_ENTRIES / 100_000 + 1, "{} updates were held", rest.len());
         assert_eq!(rest.last().unwrap().sequence, FrameSequence(99));
         assert_eq!((queue.conflatable, queue.entries), (0, 0));
     }
 
     #[test]
-    fn a_slow_listener_of_a_live_session_misses_no_acceptance_and_holds_few_frames() {
-        let mut queue = OutboundQueue::new(XPartialMax::All);
+    fn slow_subscriber_gets_all_accepted_counts_in_bounded_queue() {
+        let mut queue = OutboundQueue::new(PartialXLimit::All);
         let (mut sequence, mut updates) = (0, 0);
         for round in 0..1_000 {
             let accepted = CostsAccepted { updates: round % 7, ..CostsAccepted::default() };
@@ -403,13 +403,13 @@ mod tests {
             sequence += 3;
         }
         let frames = drain(&mut queue);
-        assert!(frames.len() <= CONFLATABLE_MAX + 3, "{} frames", frames.len());
+        assert!(frames.len() <= MAX_CONFLATABLE + 3, "{} frames", frames.len());
         assert!(frames.is_sorted_by_key(|frame| frame.sequence));
-        let (mut told, mut stood_for) = (0, 0);
+        let (mut reported, mut represented) = (0, 0);
         for frame in &frames {
-            stood_for += 1 + match &frame.body {
+            represented += 1 + match &frame.body {
                 FrameBody::CostsAccepted(accepted) => {
-                    told += accepted.updates;
+                    reported += accepted.updates;
                     accepted.skipped
                 }
                 FrameBody::ConvergenceSignal(signal) => signal.skipped,
@@ -417,17 +417,17 @@ mod tests {
                 other => panic!("{other:?}"),
             };
         }
-        assert_eq!((told, stood_for), (updates, sequence));
+        assert_eq!((reported, represented), (updates, sequence));
     }
 
     #[test]
-    fn what_was_missed_comes_first_and_in_full() {
-        let count = 4 * CONFLATABLE_MAX as u64;
+    fn replayed_frames_come_first_and_are_not_conflated() {
+        let count = 4 * MAX_CONFLATABLE as u64;
         let frames: Vec<_> =
             (1..=2 * count).map(|sequence| update(sequence, &[(0, 1.0)])).collect();
         let (missed, later) = frames.split_at(count as usize);
-        let mut queue = OutboundQueue::new(XPartialMax::All);
-        queue.begin_with(Announcement::each_of(missed).collect());
+        let mut queue = OutboundQueue::new(PartialXLimit::All);
+        queue.replay(PublishedFrames::batches(missed).collect());
         for frame in later {
             push(&mut queue, Arc::clone(frame));
         }
@@ -438,12 +438,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_lossless_listener_that_was_conflated_still_ends_with_the_same_x(
+        fn lossless_conflation_preserves_final_x(
             updates in prop::collection::vec(
                 prop::collection::btree_map(0u32..20, -1e3f64..1e3, 0..6), 1..600),
-            together in 1usize..9,
+            group_size in 1usize..9,
         ) {
-            let mut queue = OutboundQueue::new(XPartialMax::All);
+            let mut queue = OutboundQueue::new(PartialXLimit::All);
             let mut expected = [0.0; 20];
             let mut frames = vec![];
             for (sequence, entries) in updates.iter().enumerate() {
@@ -451,96 +451,100 @@ mod tests {
                 entries.iter().for_each(|&(index, value)| expected[index as usize] = value);
                 frames.push(update(sequence as u64 + 1, &entries));
             }
-            for frames in frames.chunks(together) {
-                queue.push(&Arc::new(Announcement::new(frames.to_vec())));
+            for frames in frames.chunks(group_size) {
+                queue.push(&Arc::new(PublishedFrames::new(frames.to_vec())));
             }
-            let (mut held, mut stood_for) = ([0.0; 20], 0);
+            let (mut client_x, mut represented) = ([0.0; 20], 0);
             for frame in drain(&mut queue) {
                 let FrameBody::IterationUpdate(update) = &frame.body else { panic!() };
-                stood_for += 1 + update.skipped;
+                represented += 1 + update.skipped;
                 for (&index, &value) in update.x_partial.indices.iter().zip(&update.x_partial.values) {
-                    held[index as usize] = value;
+                    client_x[index as usize] = value;
                 }
             }
-            prop_assert_eq!(held, expected);
-            prop_assert_eq!(stood_for, updates.len() as u64);
+            prop_assert_eq!(client_x, expected);
+            prop_assert_eq!(represented, updates.len() as u64);
         }
 
         /// A reader that takes a batch now and then, of updates that carry at most `limit` entries.
         #[test]
-        fn an_update_carries_what_differs_most_from_what_its_listener_was_last_sent(
+        fn limited_update_carries_largest_unsent_changes(
             updates in prop::collection::vec(
                 (prop::collection::btree_map(0u32..30, -9i32..9, 0..4), prop::bool::weighted(0.003)),
                 300..900),
             limit in 3u32..6,
-            together in 1usize..9,
+            group_size in 1usize..9,
         ) {
-            let mut queue = OutboundQueue::new(XPartialMax::AtMost(limit));
-            let mut listener = Listener::new(limit);
+            let mut queue = OutboundQueue::new(PartialXLimit::AtMost(limit));
+            let mut subscriber = Subscriber::new(limit);
             let mut frames = vec![];
-            for (entries, is_taken) in updates {
-                frames.push(listener.announced(&entries));
-                if frames.len() >= together || is_taken {
-                    queue.push(&Arc::new(Announcement::new(std::mem::take(&mut frames))));
+            for (entries, is_read) in updates {
+                frames.push(subscriber.next_update(&entries));
+                if frames.len() >= group_size || is_read {
+                    queue.push(&Arc::new(PublishedFrames::new(std::mem::take(&mut frames))));
                 }
-                if is_taken {
-                    take(&mut queue).iter().try_for_each(|frame| listener.hear(frame))?;
+                if is_read {
+                    take(&mut queue).iter().try_for_each(|frame| subscriber.receive(frame))?;
                 }
             }
-            queue.push(&Arc::new(Announcement::new(frames)));
-            drain(&mut queue).iter().try_for_each(|frame| listener.hear(frame))?;
-            while listener.withheld > 0 {
-                push(&mut queue, listener.announced(&BTreeMap::new()));
-                drain(&mut queue).iter().try_for_each(|frame| listener.hear(frame))?;
+            queue.push(&Arc::new(PublishedFrames::new(frames)));
+            drain(&mut queue).iter().try_for_each(|frame| subscriber.receive(frame))?;
+            while subscriber.withheld > 0 {
+                push(&mut queue, subscriber.next_update(&BTreeMap::new()));
+                drain(&mut queue).iter().try_for_each(|frame| subscriber.receive(frame))?;
             }
-            prop_assert_eq!(&listener.held, listener.states.last().unwrap());
+            prop_assert_eq!(&subscriber.client_x, subscriber.states.last().unwrap());
         }
     }
 
     /// Knows every announced state, and what one listener made of the updates that it got.
-    struct Listener {
+    struct Subscriber {
         limit: usize,
         states: Vec<[f64; 30]>,
-        held: [f64; 30],
+        client_x: [f64; 30],
         withheld: u64,
     }
 
-    impl Listener {
+    impl Subscriber {
         fn new(limit: u32) -> Self {
-            let (states, held) = (vec![[0.0; 30]], [0.0; 30]);
-            Self { limit: limit as usize, states, held, withheld: 0 }
+            let (states, client_x) = (vec![[0.0; 30]], [0.0; 30]);
+            Self { limit: limit as usize, states, client_x, withheld: 0 }
         }
 
-        fn announced(&mut self, entries: &BTreeMap<u32, i32>) -> Arc<Frame> {
+        fn next_update(&mut self, entries: &BTreeMap<u32, i32>) -> Arc<Frame> {
             let mut state = *self.states.last().unwrap();
             let mut x_partial = XPartial::default();
             for (&index, &value) in entries {
                 x_partial.indices.push(index);
                 x_partial.values.push(f64::from(value));
-                x_partial.before.push(state[index as usize]);
+                x_partial.previous.push(state[index as usize]);
                 state[index as usize] = f64::from(value);
             }
             self.states.push(state);
             limited_update(self.states.len() as u64 - 1, x_partial)
         }
 
-        fn hear(&mut self, frame: &Frame) -> Result<(), TestCaseError> {
+        fn receive(&mut self, frame: &Frame) -> Result<(), TestCaseError> {
             let FrameBody::IterationUpdate(update) = &frame.body else { panic!() };
             let XPartial { indices, values, .. } = &update.x_partial;
             let state = &self.states[update.iteration as usize];
-            let change =
-                |index: &u32| (state[*index as usize] - self.held[*index as usize]).abs().to_bits();
+            let change = |index: &u32| {
+                (state[*index as usize] - self.client_x[*index as usize]).abs().to_bits()
+            };
             let mut differing: Vec<u32> = (0..30).filter(|index| change(index) > 0).collect();
             differing.sort_by_key(|index| (std::cmp::Reverse(change(index)), *index));
             let count = differing.len().min(self.limit);
             self.withheld = (differing.len() - count) as u64;
             differing.truncate(count);
             differing.sort_unstable();
-            let news = |index: &u32| change(index) > 0;
-            prop_assert_eq!(indices.iter().copied().filter(news).collect::<Vec<_>>(), differing);
+            let is_changed = |index: &u32| change(index) > 0;
+            prop_assert_eq!(
+                indices.iter().copied().filter(is_changed).collect::<Vec<_>>(),
+                differing
+            );
             prop_assert_eq!(update.withheld, self.withheld);
             for (&index, &value) in indices.iter().zip(values) {
-                self.held[index as usize] = value;
+                self.client_x[index as usize] = value;
             }
             Ok(())
         }

@@ -7,7 +7,7 @@ use crate::stream::outbound_queue::FrameBatch;
 
 /// What a listener has had.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Position {
+pub struct StreamPosition {
     /// The first frame that it has not had; none before it has had any.
     pub next: Option<FrameSequence>,
     system_version: SystemVersion,
@@ -17,9 +17,9 @@ pub struct Position {
     residual: Option<(f64, f64)>,
 }
 
-impl Position {
+impl StreamPosition {
     /// Of a listener that wants the frames from this one on.
-    pub fn before(next: Option<FrameSequence>) -> Self {
+    pub fn starting_at(next: Option<FrameSequence>) -> Self {
         Self { next, ..Self::default() }
     }
 
@@ -37,10 +37,15 @@ impl Position {
 
     /// An end for this listener alone. It has the number of the frame before it, so that he misses nothing when he comes
     /// back.
-    pub fn end(self, session_id: SessionId, reason: EndReason, timestamp: Timestamp) -> Frame {
+    pub fn end_frame(
+        self,
+        session_id: SessionId,
+        reason: EndReason,
+        timestamp: Timestamp,
+    ) -> Frame {
         let Self { next, system_version, iterations, flops, residual } = self;
-        let (detail, (residual_norm, relative_residual)) = (reason.sentence(), residual.unzip());
-        let end = End {
+        let (detail, (residual_norm, relative_residual)) = (reason.description(), residual.unzip());
+        let end_frame = End {
             reason,
             detail,
             iterations,
@@ -50,6 +55,6 @@ impl Position {
             flops,
         };
         let sequence = FrameSequence(next.map_or(0, |next| next.0.saturating_sub(1)));
-        Frame { session_id, sequence, timestamp, system_version, body: FrameBody::End(end) }
+        Frame { session_id, sequence, timestamp, system_version, body: FrameBody::End(end_frame) }
     }
 }

@@ -2,79 +2,88 @@
 
 use std::sync::Arc;
 
-use crate::protocol::certificate::{Certificate, Stance, Vote};
-use crate::protocol::certification::{Certification, Said, WitnessAnswer};
-use crate::protocol::validators::Validators;
+use crate::protocol::certificate::{Certificate, Vote, VoteKind};
+use crate::protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
+use crate::protocol::validators::ValidatorSet;
 use crate::runtime::environment::Environment;
-use crate::runtime::mistake::Mistake;
-use crate::swarm::duty::{Declined, Proposal, Testimony};
+use crate::runtime::seeded_bug::SeededBug;
 use crate::swarm::evidence::Evidence;
+use crate::swarm::validator_message::{DeclineReason, Proposal, ValidatorReply};
 
 pub struct Ballot {
     proposal: Arc<Proposal>,
     quorum: usize,
-    witnesses: Vec<WitnessAnswer>,
+    results: Vec<ValidatorReport>,
     confirmations: Vec<Vote>,
     /// Genuine votes that do not confirm the statement.
     objections: Vec<Vote>,
-    counts_twice: bool,
+    counts_signer_twice: bool,
 }
 
 /// What has come of asking one witness.
 #[derive(Debug)]
-pub struct Heard {
+pub struct ValidatorResult {
     /// Its place in the list.
     pub validator: usize,
     /// None if it cannot be reached.
-    pub testimony: Option<Testimony>,
-    pub fetched: bool,
+    pub reply: Option<ValidatorReply>,
+    pub replica_fetched: bool,
 }
 
 impl Ballot {
     pub fn new(
         proposal: Arc<Proposal>,
-        validators: &Validators,
+        validators: &ValidatorSet,
         environment: &Environment,
     ) -> Self {
         let names = validators.all().iter().map(|validator| validator.name.clone());
         Self {
             proposal,
-            quorum: validators.quorum() - usize::from(environment.makes(Mistake::AsksOneTooFew)),
-            witnesses: names
-                .map(|validator| WitnessAnswer {
+            quorum: validators.quorum()
+                - usize::from(environment.has_seeded_bug(SeededBug::QuorumOffByOne)),
+            results: names
+                .map(|validator| ValidatorReport {
                     validator,
-                    outcome: Said::TimedOut,
+                    outcome: ValidatorOutcome::TimedOut,
                     replica_fetched: false,
                 })
                 .collect(),
             confirmations: vec![],
             objections: vec![],
-            counts_twice: environment.makes(Mistake::CountsSignerTwice),
+            counts_signer_twice: environment.has_seeded_bug(SeededBug::CountsSignerTwice),
         }
     }
 
     /// Counts the one answer of a witness. Gives its vote, if the witness itself has signed that.
-    pub fn count(&mut self, heard: Heard, validators: &Validators) -> Option<Vote> {
-        let witness = &mut self.witnesses[heard.validator];
-        assert_eq!(witness.outcome, Said::TimedOut);
-        witness.replica_fetched = heard.fetched;
-        let is_own = |vote: &Vote| vote.signed.validator == witness.validator || self.counts_twice;
-        let vote = match heard.testimony {
-            Some(Testimony::Voted(vote)) if is_own(&vote) && vote.is_genuine(validators) => *vote,
+    pub fn record(&mut self, response: ValidatorResult, validators: &ValidatorSet) -> Option<Vote> {
+        let result = &mut self.results[response.validator];
+        assert_eq!(result.outcome, ValidatorOutcome::TimedOut);
+        result.replica_fetched = response.replica_fetched;
+        let is_own =
+            |vote: &Vote| vote.signed.validator == result.validator || self.counts_signer_twice;
+        let vote = match response.reply {
+            Some(ValidatorReply::Voted(vote))
+                if is_own(&vote) && vote.has_valid_signature(validators) =>
+            {
+                *vote
+            }
             other => {
-                witness.outcome = other.map_or(Said::Unreachable, |other| without_vote(&other));
+                result.outcome = other
+                    .map_or(ValidatorOutcome::Unreachable, |other| outcome_without_vote(&other));
                 return None;
             }
         };
         // By their bytes: as numbers, −0 and 0 are equal.
-        let is_on_it =
-            vote.statement.message(vote.stance) == self.proposal.statement.message(vote.stance);
-        witness.outcome = match vote.stance {
-            Stance::Confirmed if is_on_it => Said::Confirmed,
-            Stance::Refuted if is_on_it => Said::Refuted,
-            Stance::Confirmed | Stance::Refuted | Stance::Proposed => Said::Invalid,
+        let matches_proposal = vote.statement.signed_bytes(vote.stance)
+            == self.proposal.statement.signed_bytes(vote.stance);
+        result.outcome = match vote.stance {
+            VoteKind::Confirmed if matches_proposal => ValidatorOutcome::Confirmed,
+            VoteKind::Refuted if matches_proposal => ValidatorOutcome::Refuted,
+            VoteKind::Confirmed | VoteKind::Refuted | VoteKind::Proposed => {
+                ValidatorOutcome::Invalid
+            }
         };
-        match witness.outcome == Said::Confirmed {
+        match result.outcome == ValidatorOutcome::Confirmed {
             true => self.confirmations.push(vote.clone()),
             false => self.objections.push(vote.clone()),
         }
@@ -87,13 +96,15 @@ impl Ballot {
 
     /// Whether every witness was heard.
     pub fn is_complete(&self) -> bool {
-        self.witnesses.iter().all(|witness| witness.outcome != Said::TimedOut)
+        self.results.iter().all(|result| result.outcome != ValidatorOutcome::TimedOut)
     }
 
     /// Names those who contradict the quorum, if there is one.
-    pub fn name_outvoted(&self, evidence: &Evidence) {
+    pub fn report_outvoted(&self, evidence: &Evidence) {
         if self.is_certified() {
-            self.objections.iter().for_each(|vote| evidence.compare(vote, &self.confirmations));
+            self.objections
+                .iter()
+                .for_each(|vote| evidence.check_contradiction(vote, &self.confirmations));
         }
     }
 
@@ -108,20 +119,20 @@ impl Ballot {
             certified: self.is_certified(),
             signed: self.confirmations.len(),
             quorum: self.quorum,
-            validators: self.witnesses.clone(),
+            validators: self.results.clone(),
             certificate,
         }
     }
 }
 
-fn without_vote(testimony: &Testimony) -> Said {
-    match testimony {
-        Testimony::Declined(Declined::NoCopy) => Said::ReplicaMismatch,
-        Testimony::Declined(Declined::Superseded) => Said::Superseded,
-        Testimony::Declined(Declined::NoRoom) => Said::OutOfMemory,
-        Testimony::Declined(Declined::LedgerFailed) => Said::LedgerFailed,
-        Testimony::Declined(Declined::Malformed) | Testimony::Done | Testimony::Voted(_) => {
-            Said::Invalid
-        }
+fn outcome_without_vote(reply: &ValidatorReply) -> ValidatorOutcome {
+    match reply {
+        ValidatorReply::Declined(DeclineReason::NoReplica) => ValidatorOutcome::ReplicaMismatch,
+        ValidatorReply::Declined(DeclineReason::Superseded) => ValidatorOutcome::Superseded,
+        ValidatorReply::Declined(DeclineReason::OutOfMemory) => ValidatorOutcome::OutOfMemory,
+        ValidatorReply::Declined(DeclineReason::LedgerFailed) => ValidatorOutcome::LedgerFailed,
+        ValidatorReply::Declined(DeclineReason::Malformed)
+        | ValidatorReply::Done
+        | ValidatorReply::Voted(_) => ValidatorOutcome::Invalid,
     }
 }

@@ -4,7 +4,7 @@
 //! sends three signs of life in that time, and gives up a peer that is silent for all of it. So both ends learn of a
 //! break, also of one that the network does not report.
 //!
-//! What waits to be sent is bounded: `WAITING_MAX` short messages and one long one. Further senders wait, and hold up
+//! What waits to be sent is bounded: `MAX_QUEUED_MESSAGES` short messages and one long one. Further senders wait, and hold up
 //! nobody who uses another connection.
 
 use std::cell::Cell;
@@ -19,92 +19,96 @@ use futures_util::future::try_join3;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::protocol::status::RefusedLinks;
+use crate::protocol::status::RejectedLinks;
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::links::ByteStream;
-use crate::swarm::message::{Message, VERSION};
-use crate::swarm::pieces::{
-    BrokenMessage, Kind, MESSAGE_BYTES_MAX, PIECE_BYTES_MAX, PieceReader, write_piece,
+use crate::swarm::chunk::{
+    ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, MessageError, write_chunk,
 };
+use crate::swarm::message::{Message, VERSION};
 
 /// Short messages that wait to be written: 16 MiB at most.
-const WAITING_MAX: usize = 256;
+const MAX_QUEUED_MESSAGES: usize = 256;
 /// Calls that are open over one connection.
-pub const CALLS_MAX: usize = 1 << 16;
+pub const MAX_OPEN_CALLS: usize = 1 << 16;
 /// Signs of life in one lease.
-pub const PINGS: u32 = 3;
+pub const PINGS_PER_LEASE: u32 = 3;
 
 /// Why a connection has ended, or does not carry a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LinkFault {
+pub enum LinkError {
     #[error("nobody listens at its port any more")]
-    Refused,
+    ConnectionRefused,
     #[error("the connection has ended")]
     Closed,
     #[error("it has been silent for a whole lease")]
-    Silent,
+    TimedOut,
     #[error("it is shutting down")]
-    Leaving,
+    ShuttingDown,
     #[error("it has lost its lease")]
     LeaseLost,
     #[error("no lease shows its key")]
     UnknownKey,
     #[error("it speaks version {0} of the messages between nodes, and this node version {VERSION}")]
-    OtherVersion(u32),
+    VersionMismatch(u32),
     #[error("it has sent a broken message: {0}")]
-    Broken(#[from] BrokenMessage),
-    #[error("a message would have more than {MESSAGE_BYTES_MAX} bytes")]
+    Malformed(#[from] MessageError),
+    #[error("a message would have more than {MAX_MESSAGE_BYTES} bytes")]
     TooLong,
-    #[error("{CALLS_MAX} calls are open already")]
+    #[error("{MAX_OPEN_CALLS} calls are open already")]
     TooManyCalls,
 }
 
-impl From<io::Error> for LinkFault {
+impl From<io::Error> for LinkError {
     fn from(error: io::Error) -> Self {
-        if error.kind() == io::ErrorKind::ConnectionRefused { Self::Refused } else { Self::Closed }
+        if error.kind() == io::ErrorKind::ConnectionRefused {
+            Self::ConnectionRefused
+        } else {
+            Self::Closed
+        }
     }
 }
 
 /// What all connections of a node have in common.
 #[derive(Debug)]
-pub struct Endpoint {
+pub struct LinkContext {
     pub environment: Environment,
     /// How long a peer may be silent.
     pub lease: Duration,
-    refused: Mutex<RefusedLinks>,
+    rejected: Mutex<RejectedLinks>,
 }
 
-impl Endpoint {
+impl LinkContext {
     pub fn new(environment: Environment, lease: Duration) -> Self {
-        Self { environment, lease, refused: Mutex::default() }
+        Self { environment, lease, rejected: Mutex::default() }
     }
 
-    pub fn refused(&self) -> RefusedLinks {
-        *self.refused.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn rejected(&self) -> RejectedLinks {
+        *self.rejected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts and records the end of a connection, if the peer is to blame for it.
-    pub fn note_end(&self, peer: Option<SocketAddr>, fault: &LinkFault) {
-        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = match fault {
-            LinkFault::UnknownKey => &mut refused.unknown_key,
-            LinkFault::OtherVersion(_) => &mut refused.version_mismatch,
-            LinkFault::Broken(_) => &mut refused.malformed_message,
-            LinkFault::Refused
-            | LinkFault::Closed
-            | LinkFault::Silent
-            | LinkFault::Leaving
-            | LinkFault::LeaseLost
-            | LinkFault::TooLong
-            | LinkFault::TooManyCalls => return,
+    pub fn record_disconnect(&self, peer: Option<SocketAddr>, error: &LinkError) {
+        let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = match error {
+            LinkError::UnknownKey => &mut rejected.unknown_key,
+            LinkError::VersionMismatch(_) => &mut rejected.version_mismatch,
+            LinkError::Malformed(_) => &mut rejected.malformed_message,
+            LinkError::ConnectionRefused
+            | LinkError::Closed
+            | LinkError::TimedOut
+            | LinkError::ShuttingDown
+            | LinkError::LeaseLost
+            | LinkError::TooLong
+            | LinkError::TooManyCalls => return,
         };
         *count += 1;
         // A stranger is not to fill the log.
         if count.is_power_of_two() {
             self.environment
                 .recorder
-                .record(Event::LinkRejected { peer, fault: fault.to_string() });
+                .record(Event::LinkRejected { peer, error: error.to_string() });
         }
     }
 
@@ -112,44 +116,47 @@ impl Endpoint {
     ///
     /// # Errors
     /// The peer is not understood, or does not answer within a lease.
-    pub async fn greet(&self, mut stream: Box<dyn ByteStream>) -> Result<Greeted, LinkFault> {
-        let exchanged = async {
+    pub async fn handshake(
+        &self,
+        mut stream: Box<dyn ByteStream>,
+    ) -> Result<EstablishedStream, LinkError> {
+        let exchange = async {
             let lease_ms = u32::try_from(self.lease.as_millis()).unwrap_or(u32::MAX);
             stream.write_all([VERSION, lease_ms].map(u32::to_be_bytes).as_flattened()).await?;
             stream.flush().await?;
             let version = stream.read_u32().await?;
             if version.abs_diff(VERSION) > 1 {
-                return Err(LinkFault::OtherVersion(version));
+                return Err(LinkError::VersionMismatch(version));
             }
             let lease = Duration::from_millis(stream.read_u32().await?.into());
-            Ok(Greeted { stream, version, silence_limit: lease.max(self.lease) })
+            Ok(EstablishedStream { stream, version, idle_timeout: lease.max(self.lease) })
         };
-        self.environment.clock.within(self.lease, exchanged).await.ok_or(LinkFault::Silent)?
+        self.environment.clock.timeout(self.lease, exchange).await.ok_or(LinkError::TimedOut)?
     }
 }
 
 /// A connection whose ends understand each other.
-pub struct Greeted {
+pub struct EstablishedStream {
     /// That of the peer.
     pub version: u32,
     stream: Box<dyn ByteStream>,
-    silence_limit: Duration,
+    idle_timeout: Duration,
 }
 
 /// Where messages for a peer are handed in, from any thread.
 #[derive(Debug, Clone)]
 pub struct Outbox {
-    endpoint: Arc<Endpoint>,
+    context: Arc<LinkContext>,
     queue: mpsc::UnboundedSender<Outgoing>,
-    short_places: Arc<Semaphore>,
-    long_place: Arc<Semaphore>,
+    short_permits: Arc<Semaphore>,
+    long_permit: Arc<Semaphore>,
 }
 
 /// A message; without bytes it is a sign of life.
 #[derive(Debug)]
 struct Outgoing {
     bytes: Vec<u8>,
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Outbox {
@@ -157,34 +164,34 @@ impl Outbox {
     ///
     /// # Errors
     /// The connection has ended, or the message is too long. Nothing of it was sent.
-    pub async fn send(&self, message: Message) -> Result<(), LinkFault> {
-        let place = Arc::clone(&self.short_places).acquire_owned().await.ok();
-        let outgoing = match message.to_bytes(PIECE_BYTES_MAX) {
-            Some(bytes) => Outgoing { bytes, _place: place },
+    pub async fn send(&self, message: Message) -> Result<(), LinkError> {
+        let permit = Arc::clone(&self.short_permits).acquire_owned().await.ok();
+        let outgoing = match message.to_bytes(MAX_CHUNK_BYTES) {
+            Some(bytes) => Outgoing { bytes, _permit: permit },
             None => {
-                drop(place);
-                let place = Arc::clone(&self.long_place).acquire_owned().await.ok();
+                drop(permit);
+                let permit = Arc::clone(&self.long_permit).acquire_owned().await.ok();
                 let encode = move || {
-                    Some(Outgoing { bytes: message.to_bytes(MESSAGE_BYTES_MAX)?, _place: place })
+                    Some(Outgoing { bytes: message.to_bytes(MAX_MESSAGE_BYTES)?, _permit: permit })
                 };
-                let encoded = self.endpoint.environment.aside(encode).await;
-                encoded.map_err(|_| LinkFault::Closed)?.ok_or(LinkFault::TooLong)?
+                let encoded = self.context.environment.spawn_blocking(encode).await;
+                encoded.map_err(|_| LinkError::Closed)?.ok_or(LinkError::TooLong)?
             }
         };
-        self.queue.send(outgoing).map_err(|_| LinkFault::Closed)
+        self.queue.send(outgoing).map_err(|_| LinkError::Closed)
     }
 
     /// Queues a message of a few bytes at once. There is at most one of these for each other message.
-    pub fn signal(&self, message: &Message) {
-        let bytes = message.to_bytes(PIECE_BYTES_MAX).expect("a signal is short");
+    pub fn send_control(&self, message: &Message) {
+        let bytes = message.to_bytes(MAX_CHUNK_BYTES).expect("a signal is short");
         // Whoever runs the connection learns of its end.
-        let _ = self.queue.send(Outgoing { bytes, _place: None });
+        let _ = self.queue.send(Outgoing { bytes, _permit: None });
     }
 
     fn ping(&self) {
         // Without a free place there is enough to be heard.
-        if let Ok(place) = Arc::clone(&self.short_places).try_acquire_owned() {
-            let _ = self.queue.send(Outgoing { bytes: vec![], _place: Some(place) });
+        if let Ok(permit) = Arc::clone(&self.short_permits).try_acquire_owned() {
+            let _ = self.queue.send(Outgoing { bytes: vec![], _permit: Some(permit) });
         }
     }
 }
@@ -197,13 +204,13 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(endpoint: &Arc<Endpoint>) -> (Self, Outbox) {
+    pub fn new(context: &Arc<LinkContext>) -> (Self, Outbox) {
         let (sender, queue) = mpsc::unbounded_channel();
         let outbox = Outbox {
-            endpoint: Arc::clone(endpoint),
+            context: Arc::clone(context),
             queue: sender,
-            short_places: Arc::new(Semaphore::new(WAITING_MAX)),
-            long_place: Arc::new(Semaphore::new(1)),
+            short_permits: Arc::new(Semaphore::new(MAX_QUEUED_MESSAGES)),
+            long_permit: Arc::new(Semaphore::new(1)),
         };
         (Self { outbox: outbox.clone(), queue }, outbox)
     }
@@ -211,91 +218,96 @@ impl Connection {
     /// Writes what is handed in, and gives `take` each message that arrives, until the connection ends.
     pub async fn run(
         self,
-        Greeted { stream, silence_limit, .. }: Greeted,
-        take: impl FnMut(Message) -> Result<(), BrokenMessage>,
-    ) -> LinkFault {
+        EstablishedStream { stream, idle_timeout, .. }: EstablishedStream,
+        on_message: impl FnMut(Message) -> Result<(), MessageError>,
+    ) -> LinkError {
         let Self { outbox, queue } = self;
         let (reader, writer) = tokio::io::split(stream);
-        let silence = Silence::default();
-        let read = read(reader, &outbox.endpoint.environment, &silence, take);
-        let Err(fault) =
-            try_join3(keep_alive(&outbox, &silence, silence_limit), write(writer, queue), read)
-                .await;
-        fault
+        let missed_pings = MissedPings::default();
+        let read = read_loop(reader, &outbox.context.environment, &missed_pings, on_message);
+        let Err(error) = try_join3(
+            keep_alive(&outbox, &missed_pings, idle_timeout),
+            write_loop(writer, queue),
+            read,
+        )
+        .await;
+        error
     }
 }
 
 /// Signs of life that were sent since the peer was heard; none while this side does not listen. They are counted, not
 /// timed, so that a node which has stood still does not blame its peer.
-type Silence = Cell<Option<u32>>;
+type MissedPings = Cell<Option<u32>>;
 
 async fn keep_alive(
     outbox: &Outbox,
-    silence: &Silence,
-    limit: Duration,
-) -> Result<Infallible, LinkFault> {
+    missed_pings: &MissedPings,
+    idle_timeout: Duration,
+) -> Result<Infallible, LinkError> {
     loop {
-        outbox.endpoint.environment.clock.sleep(limit / PINGS).await;
-        if silence.get() == Some(PINGS) {
-            return Err(LinkFault::Silent);
+        outbox.context.environment.clock.sleep(idle_timeout / PINGS_PER_LEASE).await;
+        if missed_pings.get() == Some(PINGS_PER_LEASE) {
+            return Err(LinkError::TimedOut);
         }
-        silence.set(silence.get().map(|pings| pings + 1));
+        missed_pings.set(missed_pings.get().map(|pings| pings + 1));
         outbox.ping();
     }
 }
 
-async fn read(
+async fn read_loop(
     mut reader: impl AsyncRead + Unpin,
     environment: &Environment,
-    silence: &Silence,
-    mut take: impl FnMut(Message) -> Result<(), BrokenMessage>,
-) -> Result<Infallible, LinkFault> {
-    let (mut pieces, mut arrived) = (PieceReader::new(MESSAGE_BYTES_MAX), BytesMut::new());
+    missed_pings: &MissedPings,
+    mut on_message: impl FnMut(Message) -> Result<(), MessageError>,
+) -> Result<Infallible, LinkError> {
+    let (mut chunks, mut buffer) = (ChunkReader::new(MAX_MESSAGE_BYTES), BytesMut::new());
     loop {
-        silence.set(Some(0));
-        arrived.reserve(PIECE_BYTES_MAX / 4);
-        if reader.read_buf(&mut arrived).await? == 0 {
-            return Err(LinkFault::Closed);
+        missed_pings.set(Some(0));
+        buffer.reserve(MAX_CHUNK_BYTES / 4);
+        if reader.read_buf(&mut buffer).await? == 0 {
+            return Err(LinkError::Closed);
         }
-        silence.set(None);
-        while let Some(bytes) = pieces.next(&mut arrived)? {
-            let is_short = bytes.len() <= PIECE_BYTES_MAX;
+        missed_pings.set(None);
+        while let Some(bytes) = chunks.next_message(&mut buffer)? {
+            let is_short = bytes.len() <= MAX_CHUNK_BYTES;
             let decode = move || Message::from_bytes(&bytes);
-            take(match is_short {
+            on_message(match is_short {
                 true => decode()?,
-                false => environment.aside(decode).await.map_err(|_| LinkFault::Closed)??,
+                false => {
+                    environment.spawn_blocking(decode).await.map_err(|_| LinkError::Closed)??
+                }
             })?;
         }
     }
 }
 
 /// Writes the short messages that wait, then one piece of the long one, and so on.
-async fn write(
+async fn write_loop(
     mut writer: impl AsyncWrite + Unpin,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
-) -> Result<Infallible, LinkFault> {
+) -> Result<Infallible, LinkError> {
     let (mut out, mut long) = (vec![], None);
     loop {
         let mut first = match long {
-            None => Some(queue.recv().await.ok_or(LinkFault::Closed)?),
+            None => Some(queue.recv().await.ok_or(LinkError::Closed)?),
             Some(_) => None,
         };
-        while out.len() < PIECE_BYTES_MAX
+        while out.len() < MAX_CHUNK_BYTES
             && let Some(next) = first.take().or_else(|| queue.try_recv().ok())
         {
             match next.bytes.len() {
-                0 => write_piece(&mut out, Kind::Ping, &[]),
-                1..=PIECE_BYTES_MAX => write_piece(&mut out, Kind::Whole, &next.bytes),
+                0 => write_chunk(&mut out, ChunkKind::Ping, &[]),
+                1..=MAX_CHUNK_BYTES => write_chunk(&mut out, ChunkKind::Whole, &next.bytes),
                 _ => long = Some((next, 0)),
             }
         }
         if let Some((message, written)) = long.take() {
             let rest = &message.bytes[written..];
-            if rest.len() <= PIECE_BYTES_MAX {
-                write_piece(&mut out, Kind::LastPart, rest);
+            if rest.len() <= MAX_CHUNK_BYTES {
+                write_chunk(&mut out, ChunkKind::LastPart, rest);
             } else {
-                write_piece(&mut out, Kind::Part, &rest[..PIECE_BYTES_MAX]);
-                long = Some((message, written + PIECE_BYTES_MAX));
+                write_chunk(&mut out, ChunkKind::Part, &rest[..MAX_CHUNK_BYTES]);
+                long = Some((message, written + MAX_CHUNK_BYTES));
             }
         }
         writer.write_all(&out).await?;

@@ -23,63 +23,63 @@ use weir_solver::advanced::Replica;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::certificate::{
-    Certificate, Stance, Statement, Vote, matrix_digest, vector_digest,
+    Certificate, Statement, Vote, VoteKind, matrix_digest, vector_digest,
 };
 use crate::protocol::certification::{
-    CertificateRequest, Certification, Said, SwarmConsensus, Wanted,
+    CertificateRequest, Certification, Freshness, SwarmConsensus, ValidatorOutcome,
 };
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
-use crate::runtime::keys::Keys;
-use crate::runtime::tasks::first_of;
+use crate::runtime::keyring::Keyring;
+use crate::runtime::tasks::race;
 use crate::session::messages::{
-    AskCertificate, CostsUnavailable, FromCoordinator, QuestionUnavailable, ToCoordinator,
+    FromCoordinator, QueryError, RequestCertificate, SessionError, ToCoordinator,
 };
 use crate::session::timer::run_later;
 use crate::swarm::ballot::Ballot;
-use crate::swarm::duty::{Proposal, Updates};
 use crate::swarm::evidence::Evidence;
-use crate::swarm::witness_link::{AskWitness, Motion, WitnessHeard, WitnessLink};
+use crate::swarm::validator_link::{CallValidator, Round, ValidatorLink, ValidatorReplied};
+use crate::swarm::validator_message::{Proposal, UpdateBatch};
 
 /// Between the end of a routine ballot and the next one.
-const PAUSE: Duration = Duration::from_secs(1);
+const BALLOT_INTERVAL: Duration = Duration::from_secs(1);
 /// Updates are gathered for so long, or until they have so many edits.
-const GATHERING: Duration = Duration::from_millis(50);
-const GATHERED_EDITS_MAX: usize = 1 << 13;
+const BATCH_WINDOW: Duration = Duration::from_millis(50);
+const MAX_BATCH_EDITS: usize = 1 << 13;
 /// Clients that may wait for a certificate, and for ballots of their own. Each ballot may hold a version of the system.
-const READERS_MAX: usize = 256;
-const CHALLENGERS_MAX: usize = 16;
+const MAX_WAITING_READERS: usize = 256;
+const MAX_WAITING_CHALLENGERS: usize = 16;
 /// Claims are rounded up by this factor, so that a witness may round in another way.
-const MARGIN: f64 = 1.001;
+const ROUNDING_MARGIN: f64 = 1.001;
 
 /// What all coordinators of a node have in common.
 #[derive(Clone)]
-pub struct Surroundings {
+pub struct CoordinatorContext {
     pub environment: Environment,
-    pub keys: Arc<Keys>,
+    pub keys: Arc<Keyring>,
     pub evidence: Evidence,
-    pub ask: AskWitness,
+    pub call_validator: CallValidator,
 }
 
 pub struct ConsensusCoordinator {
-    around: Surroundings,
+    context: CoordinatorContext,
     id: SessionId,
     /// Or why it takes no more questions.
-    session: Result<Recipient<FromCoordinator>, CostsUnavailable>,
+    session: Result<Recipient<FromCoordinator>, SessionError>,
     /// There while the session runs.
     replica: Option<Replica>,
     version: SystemVersion,
     /// That of the latest ballot.
-    proposed: Option<SystemVersion>,
-    gathered: Vec<Update>,
-    gathered_edits: usize,
-    links: Vec<WitnessLink>,
+    proposed_version: Option<SystemVersion>,
+    batch: Vec<Update>,
+    batch_edits: usize,
+    links: Vec<ValidatorLink>,
     /// The last vote of each validator.
-    votes: BTreeMap<String, Vote>,
-    routine: Routine,
+    last_votes: BTreeMap<String, Vote>,
+    routine: RoutineState,
     /// Numbers ballots and clients.
-    counter: u64,
-    ballots: BTreeMap<u64, Open>,
+    last_id: u64,
+    ballots: BTreeMap<u64, OpenBallot>,
     clients: BTreeMap<u64, Client>,
     /// The latest ballot that has found its quorum, and the latest that is decided either way.
     certified: Option<(u64, Certification)>,
@@ -87,22 +87,22 @@ pub struct ConsensusCoordinator {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Routine {
-    AwaitsState,
-    AwaitsVotes(u64),
+enum RoutineState {
+    AwaitingState,
+    AwaitingVotes(u64),
     /// The last ballot takes late votes meanwhile.
-    Pauses,
+    Paused,
 }
 
-struct Open {
+struct OpenBallot {
     ballot: Ballot,
     /// Witnesses are asked as long as it is held here.
-    _motion: Arc<Motion>,
+    _round: Arc<Round>,
 }
 
 struct Client {
     request: CertificateRequest,
-    answer: oneshot::Sender<Result<Certification, QuestionUnavailable>>,
+    reply: oneshot::Sender<Result<Certification, QueryError>>,
     /// Fires when the wait expires or is cancelled.
     deadline: SpawnHandle,
     /// Its own, once there was a solved state.
@@ -112,33 +112,37 @@ struct Client {
 
 impl Client {
     /// Whether any certificate of this version would do.
-    fn is_served_by(&self, version: Option<SystemVersion>) -> bool {
-        matches!(self.request.wanted, Wanted::AtLeast(wanted) if wanted <= version)
+    fn is_satisfied_by(&self, version: Option<SystemVersion>) -> bool {
+        matches!(self.request.freshness, Freshness::AtLeast(required) if required <= version)
     }
 
     fn nonce(&self) -> Option<&String> {
-        match &self.request.wanted {
-            Wanted::Fresh(nonce) => Some(nonce),
-            Wanted::AtLeast(_) => None,
+        match &self.request.freshness {
+            Freshness::Fresh(nonce) => Some(nonce),
+            Freshness::AtLeast(_) => None,
         }
     }
 }
 
 impl ConsensusCoordinator {
-    pub fn new(around: Surroundings, id: SessionId, session: Recipient<FromCoordinator>) -> Self {
+    pub fn new(
+        context: CoordinatorContext,
+        id: SessionId,
+        session: Recipient<FromCoordinator>,
+    ) -> Self {
         Self {
-            around,
+            context,
             id,
             session: Ok(session),
             replica: None,
             version: SystemVersion::default(),
-            proposed: None,
-            gathered: vec![],
-            gathered_edits: 0,
+            proposed_version: None,
+            batch: vec![],
+            batch_edits: 0,
             links: vec![],
-            votes: BTreeMap::new(),
-            routine: Routine::AwaitsState,
-            counter: 0,
+            last_votes: BTreeMap::new(),
+            routine: RoutineState::AwaitingState,
+            last_id: 0,
             ballots: BTreeMap::new(),
             clients: BTreeMap::new(),
             certified: None,
@@ -146,267 +150,282 @@ impl ConsensusCoordinator {
         }
     }
 
-    fn begin(&mut self, version: SystemVersion, replica: Replica) {
-        let Surroundings { environment, keys, ask, .. } = &self.around;
+    fn start_replication(&mut self, version: SystemVersion, replica: Replica) {
+        let CoordinatorContext { environment, keys, call_validator, .. } = &self.context;
         let link = |validator| {
-            WitnessLink::start(Arc::clone(ask), environment.clock.clone(), validator, self.id)
+            ValidatorLink::start(
+                Arc::clone(call_validator),
+                environment.clock.clone(),
+                validator,
+                self.id,
+            )
         };
         self.links = (0..keys.validators.all().len()).map(link).collect();
         (self.version, self.replica) = (version, Some(replica));
-        self.tell(FromCoordinator::WantsState);
+        self.notify_session(FromCoordinator::WantsState);
     }
 
-    fn accept(&mut self, deltas: Vec<Update>, ctx: &mut Context<Self>) {
+    fn apply_updates(&mut self, updates: Vec<Update>, ctx: &mut Context<Self>) {
         let Some(replica) = &mut self.replica else { return };
-        if deltas.iter().any(|delta| replica.apply(delta).is_err()) {
+        if updates.iter().any(|update| replica.apply(update).is_err()) {
             // The session has compared with a value that nobody has sent: its memory is altered.
-            self.around
+            self.context
                 .environment
                 .recorder
                 .record(Event::ReplicaMismatch { session: self.id, version: self.version });
-            return self.end(CostsUnavailable::Ended, ctx);
+            return self.end(SessionError::Ended, ctx);
         }
-        if self.gathered.is_empty() {
-            self.later(GATHERING, ctx, |coordinator, _| coordinator.send_gathered());
+        if self.batch.is_empty() {
+            self.schedule(BATCH_WINDOW, ctx, |coordinator, _| coordinator.flush_batch());
         }
-        self.version.0 += deltas.len() as u64;
-        self.gathered_edits += deltas.iter().map(|delta| delta.len().max(1)).sum::<usize>();
-        self.gathered.extend(deltas);
-        if self.gathered_edits >= GATHERED_EDITS_MAX {
-            self.send_gathered();
+        self.version.0 += updates.len() as u64;
+        self.batch_edits += updates.iter().map(|update| update.len().max(1)).sum::<usize>();
+        self.batch.extend(updates);
+        if self.batch_edits >= MAX_BATCH_EDITS {
+            self.flush_batch();
         }
     }
 
-    fn send_gathered(&mut self) {
-        let (deltas, edits) =
-            (std::mem::take(&mut self.gathered), std::mem::take(&mut self.gathered_edits));
-        if !deltas.is_empty() {
-            let updates = Arc::new(Updates {
-                after: SystemVersion(self.version.0 - deltas.len() as u64),
-                deltas,
+    fn flush_batch(&mut self) {
+        let (updates, edits) =
+            (std::mem::take(&mut self.batch), std::mem::take(&mut self.batch_edits));
+        if !updates.is_empty() {
+            let batch = Arc::new(UpdateBatch {
+                base_version: SystemVersion(self.version.0 - updates.len() as u64),
+                updates,
             });
-            self.links.iter().for_each(|link| link.send(&updates, edits));
+            self.links.iter().for_each(|link| link.send(&batch, edits));
         }
     }
 
     /// Opens a ballot on a solved state for each who waits for one.
     fn propose(&mut self, x: Arc<Vec<f64>>, ctx: &mut Context<Self>) {
-        let is_of_it = |it: &Certificate| {
+        let is_current = |it: &Certificate| {
             it.statement.system_version == self.version && it.x.as_ref() == Some(&x)
         };
-        let mut is_routine = self.routine == Routine::AwaitsState;
-        if is_routine && self.latest().is_some_and(is_of_it) {
-            self.tell(FromCoordinator::WantsNextState);
+        let mut is_routine = self.routine == RoutineState::AwaitingState;
+        if is_routine && self.latest_certificate().is_some_and(is_current) {
+            self.notify_session(FromCoordinator::WantsNextState);
             is_routine = false;
         }
         let waiting = self.clients.iter().filter(|(_, client)| client.ballot.is_none());
-        let nonces: Vec<_> = waiting
-            .filter_map(|(number, client)| Some((*number, client.nonce()?.clone())))
-            .collect();
+        let nonces: Vec<_> =
+            waiting.filter_map(|(id, client)| Some((*id, client.nonce()?.clone()))).collect();
         let Some(mut replica) = self.replica.take_if(|_| is_routine || !nonces.is_empty()) else {
             return;
         };
-        self.send_gathered();
-        let (Surroundings { environment, keys, .. }, id, version) =
-            (self.around.clone(), self.id, self.version);
-        let claim = move || (claim(&keys, (id, version), &mut replica, x), replica);
-        let claimed = async move { environment.aside(claim).await };
+        self.flush_batch();
+        let (CoordinatorContext { environment, keys, .. }, id, version) =
+            (self.context.clone(), self.id, self.version);
+        let build = move || (build_proposal(&keys, (id, version), &mut replica, x), replica);
+        let built = async move { environment.spawn_blocking(build).await };
         // Updates wait in the mailbox meanwhile, so that they reach the witnesses after the proposal.
-        ctx.wait(claimed.into_actor(self).map(move |claimed, coordinator, ctx| {
-            let Ok((proposal, replica)) = claimed else {
-                return coordinator.end(CostsUnavailable::Stopped, ctx);
+        ctx.wait(built.into_actor(self).map(move |built, coordinator, ctx| {
+            let Ok((proposal, replica)) = built else {
+                return coordinator.end(SessionError::Stopped, ctx);
             };
             if is_routine {
-                let motion = coordinator.open(proposal.clone(), &replica, ctx);
-                let ballot = motion.ballot;
-                coordinator.routine = Routine::AwaitsVotes(ballot);
-                coordinator.later(motion.patience(), ctx, move |coordinator, ctx| {
-                    coordinator.close(ballot, ctx)
+                let round = coordinator.open_ballot(proposal.clone(), &replica, ctx);
+                let ballot = round.ballot;
+                coordinator.routine = RoutineState::AwaitingVotes(ballot);
+                coordinator.schedule(round.timeout(), ctx, move |coordinator, ctx| {
+                    coordinator.close_ballot(ballot, ctx)
                 });
             }
             for (client, nonce) in nonces {
                 let mut proposal = proposal.clone();
                 proposal.statement.nonce = nonce;
-                let ballot = coordinator.open(proposal, &replica, ctx).ballot;
+                let ballot = coordinator.open_ballot(proposal, &replica, ctx).ballot;
                 coordinator.clients.entry(client).and_modify(|client| client.ballot = Some(ballot));
             }
             coordinator.replica = Some(replica);
         }));
     }
 
-    fn open(&mut self, proposal: Proposal, replica: &Replica, ctx: &Context<Self>) -> Arc<Motion> {
-        self.proposed = Some(self.version);
-        self.counter += 1;
-        let Surroundings { environment, keys, .. } = &self.around;
-        let proposer =
-            keys.own.as_ref().map(|own| own.sign(&proposal.statement.message(Stance::Proposed)));
+    fn open_ballot(
+        &mut self,
+        proposal: Proposal,
+        replica: &Replica,
+        ctx: &Context<Self>,
+    ) -> Arc<Round> {
+        self.proposed_version = Some(self.version);
+        self.last_id += 1;
+        let CoordinatorContext { environment, keys, .. } = &self.context;
+        let proposer = keys
+            .signer
+            .as_ref()
+            .map(|own| own.sign(&proposal.statement.signed_bytes(VoteKind::Proposed)));
         let proposal = Arc::new(Proposal { proposer, ..proposal });
         let ballot = Ballot::new(Arc::clone(&proposal), &keys.validators, environment);
         let reply_to = ctx.address().downgrade().recipient();
-        let motion =
-            Arc::new(Motion { ballot: self.counter, proposal, replica: replica.clone(), reply_to });
-        self.links.iter().for_each(|link| link.propose(&motion));
-        self.ballots.insert(self.counter, Open { ballot, _motion: Arc::clone(&motion) });
-        motion
+        let round =
+            Arc::new(Round { ballot: self.last_id, proposal, replica: replica.clone(), reply_to });
+        self.links.iter().for_each(|link| link.propose(&round));
+        self.ballots.insert(self.last_id, OpenBallot { ballot, _round: Arc::clone(&round) });
+        round
     }
 
     /// Takes no more votes on a ballot.
-    fn close(&mut self, number: u64, ctx: &mut Context<Self>) {
-        let Some(Open { ballot, .. }) = self.ballots.remove(&number) else { return };
+    fn close_ballot(&mut self, id: u64, ctx: &mut Context<Self>) {
+        let Some(OpenBallot { ballot, .. }) = self.ballots.remove(&id) else { return };
         let outcome = ballot.outcome();
         if outcome.is_superseded() {
             // Not at once: the next life may be superseded, too.
-            self.later(PAUSE, ctx, |coordinator, _| {
+            self.schedule(BALLOT_INTERVAL, ctx, |coordinator, _| {
                 if coordinator.decided.as_ref().is_some_and(|(_, latest)| !latest.certified) {
-                    coordinator.tell(FromCoordinator::WantsNewLife);
+                    coordinator.notify_session(FromCoordinator::WantsNewEpoch);
                 }
             });
         }
-        self.decide(number, outcome.clone(), ctx);
-        self.answer(|_, client| client.ballot == Some(number), &Ok(outcome), ctx);
+        self.decide(id, outcome.clone(), ctx);
+        self.respond(|_, client| client.ballot == Some(id), &Ok(outcome), ctx);
     }
 
     /// A ballot has found its quorum or is over. Late votes bring it here again.
-    fn decide(&mut self, number: u64, outcome: Certification, ctx: &mut Context<Self>) {
-        let is_latest =
-            |other: &Option<(u64, _)>| other.as_ref().is_none_or(|other| other.0 <= number);
+    fn decide(&mut self, id: u64, outcome: Certification, ctx: &mut Context<Self>) {
+        let is_latest = |other: &Option<(u64, _)>| other.as_ref().is_none_or(|other| other.0 <= id);
         if outcome.certified && is_latest(&self.certified) {
-            self.certified = Some((number, outcome.clone()));
-            self.answer_readers(ctx);
+            self.certified = Some((id, outcome.clone()));
+            self.respond_to_readers(ctx);
         }
         if is_latest(&self.decided) {
             let Certification { certified, signed, quorum, .. } = outcome;
-            if !certified && self.decided.as_ref().is_none_or(|(_, before)| before.certified) {
-                self.around.environment.recorder.record(Event::QuorumMissed {
+            if !certified && self.decided.as_ref().is_none_or(|(_, previous)| previous.certified) {
+                self.context.environment.recorder.record(Event::QuorumMissed {
                     session: self.id,
                     signed,
                     quorum,
                 });
             }
-            self.decided = Some((number, outcome));
+            self.decided = Some((id, outcome));
         }
-        self.tell_consensus();
-        if self.routine == Routine::AwaitsVotes(number) {
-            self.routine = Routine::Pauses;
-            self.later(PAUSE, ctx, move |coordinator, ctx| {
-                coordinator.close(number, ctx);
-                coordinator.routine = Routine::AwaitsState;
-                coordinator.tell(FromCoordinator::WantsState);
+        self.report_consensus();
+        if self.routine == RoutineState::AwaitingVotes(id) {
+            self.routine = RoutineState::Paused;
+            self.schedule(BALLOT_INTERVAL, ctx, move |coordinator, ctx| {
+                coordinator.close_ballot(id, ctx);
+                coordinator.routine = RoutineState::AwaitingState;
+                coordinator.notify_session(FromCoordinator::WantsState);
             });
         }
     }
 
-    fn tell_consensus(&self) {
+    fn report_consensus(&self) {
         let Some((_, Certification { signed, validators, .. })) = &self.decided else { return };
-        let refuted = validators.iter().filter(|witness| witness.outcome == Said::Refuted).count();
-        self.tell(FromCoordinator::Decided(SwarmConsensus {
+        let refuted =
+            validators.iter().filter(|result| result.outcome == ValidatorOutcome::Refuted).count();
+        self.notify_session(FromCoordinator::Decided(SwarmConsensus {
             participating_nodes: (signed + refuted) as u32,
             agreement_level: *signed as f64 / validators.len() as f64,
-            certified_version: self.latest().map(|latest| latest.statement.system_version),
+            certified_version: self
+                .latest_certificate()
+                .map(|latest| latest.statement.system_version),
         }));
     }
 
-    fn take_client(&mut self, asked: AskCertificate, _token: Arc<()>, ctx: &mut Context<Self>) {
-        let AskCertificate { mut request, answer, cancelled } = asked;
-        if request.wanted == Wanted::AtLeast(None) {
-            request.wanted = Wanted::AtLeast(Some(self.version));
+    fn add_client(
+        &mut self,
+        message: RequestCertificate,
+        _token: Arc<()>,
+        ctx: &mut Context<Self>,
+    ) {
+        let RequestCertificate { mut request, reply_to: reply, cancelled } = message;
+        if request.freshness == Freshness::AtLeast(None) {
+            request.freshness = Freshness::AtLeast(Some(self.version));
         }
-        self.counter += 1;
-        let (number, is_fresh) = (self.counter, matches!(request.wanted, Wanted::Fresh(_)));
+        self.last_id += 1;
+        let (id, is_fresh) = (self.last_id, matches!(request.freshness, Freshness::Fresh(_)));
         let waiting =
             self.clients.values().filter(|other| other.nonce().is_some() == is_fresh).count();
-        let timeout = self.around.environment.clock.sleep(request.patience);
-        let over = first_of(timeout, async { drop(cancelled.await) }).into_actor(self);
+        let timeout = self.context.environment.clock.sleep(request.timeout);
+        let expiry = race(timeout, async { drop(cancelled.await) }).into_actor(self);
         let deadline =
-            ctx.spawn(over.map(move |(), coordinator, ctx| coordinator.give_up(number, ctx)));
-        self.clients.insert(number, Client { request, answer, deadline, ballot: None, _token });
-        self.answer_readers(ctx);
-        let is_full = waiting >= if is_fresh { CHALLENGERS_MAX } else { READERS_MAX };
-        let refusal = match &self.session {
+            ctx.spawn(expiry.map(move |(), coordinator, ctx| coordinator.expire_client(id, ctx)));
+        self.clients.insert(id, Client { request, reply, deadline, ballot: None, _token });
+        self.respond_to_readers(ctx);
+        let is_full =
+            waiting >= if is_fresh { MAX_WAITING_CHALLENGERS } else { MAX_WAITING_READERS };
+        let error = match &self.session {
             Err(ended) => (*ended).into(),
-            Ok(_) if is_full => QuestionUnavailable::TooManyWaiting { waiting },
-            Ok(_) if is_fresh => return self.tell(FromCoordinator::WantsState),
+            Ok(_) if is_full => QueryError::TooManyWaiting { waiting },
+            Ok(_) if is_fresh => return self.notify_session(FromCoordinator::WantsState),
             Ok(_) => return,
         };
-        self.answer(|other, _| other == number, &Err(refusal), ctx);
+        self.respond(|other, _| other == id, &Err(error), ctx);
     }
 
     /// Tells a client how far it has come without what it wanted.
-    fn give_up(&mut self, number: u64, ctx: &mut Context<Self>) {
-        let Some(client) = self.clients.get(&number) else { return };
+    fn expire_client(&mut self, id: u64, ctx: &mut Context<Self>) {
+        let Some(client) = self.clients.get(&id) else { return };
         if let Some(ballot) = client.ballot {
-            return self.close(ballot, ctx);
+            return self.close_ballot(ballot, ctx);
         }
         let open = self.ballots.values().next_back().map(|open| open.ballot.outcome());
         let decided = self.decided.as_ref().map(|(_, outcome)| outcome.clone());
         let failed = decided
             .into_iter()
             .chain(open)
-            .find(|outcome| !outcome.certified && client.is_served_by(self.proposed));
-        self.answer(
-            |other, _| other == number,
-            &failed.ok_or(QuestionUnavailable::NotCertifiedYet),
-            ctx,
-        );
+            .find(|outcome| !outcome.certified && client.is_satisfied_by(self.proposed_version));
+        self.respond(|other, _| other == id, &failed.ok_or(QueryError::NotCertifiedYet), ctx);
     }
 
-    fn answer_readers(&mut self, ctx: &mut Context<Self>) {
+    fn respond_to_readers(&mut self, ctx: &mut Context<Self>) {
         let Some((_, outcome)) = self.certified.clone() else { return };
-        let version = self.latest().map(|latest| latest.statement.system_version);
-        self.answer(|_, client| client.is_served_by(version), &Ok(outcome), ctx);
+        let version = self.latest_certificate().map(|latest| latest.statement.system_version);
+        self.respond(|_, client| client.is_satisfied_by(version), &Ok(outcome), ctx);
     }
 
-    fn answer(
+    fn respond(
         &mut self,
-        is_meant: impl Fn(u64, &Client) -> bool,
-        answer: &Result<Certification, QuestionUnavailable>,
+        predicate: impl Fn(u64, &Client) -> bool,
+        respond: &Result<Certification, QueryError>,
         ctx: &mut Context<Self>,
     ) {
-        for (_, Client { request, answer: caller, deadline, .. }) in
-            self.clients.extract_if(.., |number, client| is_meant(*number, client))
+        for (_, Client { request, reply: caller, deadline, .. }) in
+            self.clients.extract_if(.., |id, client| predicate(*id, client))
         {
             ctx.cancel_future(deadline);
-            let mut answer = answer.clone();
+            let mut respond = respond.clone();
             if !request.include_solution {
-                answer.iter_mut().flat_map(|it| &mut it.certificate).for_each(|it| it.x = None);
+                respond.iter_mut().flat_map(|it| &mut it.certificate).for_each(|it| it.x = None);
             }
             // Who has gone by now needs no answer.
-            drop(caller.send(answer));
+            drop(caller.send(respond));
         }
     }
 
     /// Keeps the latest certificate, unless the session goes on elsewhere.
-    fn end(&mut self, why: CostsUnavailable, ctx: &mut Context<Self>) {
-        (self.session, self.replica, self.decided) = (Err(why), None, None);
-        self.certified.take_if(|_| why != CostsUnavailable::Ended);
+    fn end(&mut self, reason: SessionError, ctx: &mut Context<Self>) {
+        (self.session, self.replica, self.decided) = (Err(reason), None, None);
+        self.certified.take_if(|_| reason != SessionError::Ended);
         self.links.clear();
         self.ballots.clear();
-        self.answer(|_, _| true, &Err(why.into()), ctx);
+        self.respond(|_, _| true, &Err(reason.into()), ctx);
     }
 
-    fn latest(&self) -> Option<&Certificate> {
+    fn latest_certificate(&self) -> Option<&Certificate> {
         self.certified.as_ref()?.1.certificate.as_ref()
     }
 
-    fn tell(&self, news: FromCoordinator) {
+    fn notify_session(&self, message: FromCoordinator) {
         if let Ok(session) = &self.session {
-            session.do_send(news);
+            session.do_send(message);
         }
     }
 
-    fn later(
+    fn schedule(
         &self,
         delay: Duration,
         ctx: &mut Context<Self>,
-        then: impl FnOnce(&mut Self, &mut Context<Self>) + 'static,
+        callback: impl FnOnce(&mut Self, &mut Context<Self>) + 'static,
     ) -> SpawnHandle {
-        run_later(ctx, &self.around.environment.clock, delay, then)
+        run_later(ctx, &self.context.environment.clock, delay, callback)
     }
 }
 
 /// What is true of `x`, as a proposal without nonce and signature. O(nnz).
-fn claim(
-    keys: &Keys,
+fn build_proposal(
+    keys: &Keyring,
     (session_id, system_version): (SessionId, SystemVersion),
     replica: &mut Replica,
     x: Arc<Vec<f64>>,
@@ -420,11 +439,11 @@ fn claim(
         vector_digest: vector_digest(replica.rhs()),
         solution_digest: vector_digest(&x),
         unknowns: x.len() as u64,
-        residual_norm_bound: bounds.norm * MARGIN,
-        relative_residual_bound: bounds.relative * MARGIN,
+        residual_norm_bound: bounds.norm * ROUNDING_MARGIN,
+        relative_residual_bound: bounds.relative * ROUNDING_MARGIN,
         nonce: String::new(),
     };
-    Proposal { statement, x, proposer: None, copy_bytes: replica.memory_bytes() }
+    Proposal { statement, x, proposer: None, replica_bytes: replica.memory_bytes() }
 }
 
 impl Actor for ConsensusCoordinator {
@@ -434,37 +453,37 @@ impl Actor for ConsensusCoordinator {
 impl Handler<ToCoordinator> for ConsensusCoordinator {
     type Result = ();
 
-    fn handle(&mut self, news: ToCoordinator, ctx: &mut Self::Context) {
-        match news {
-            ToCoordinator::Opened(version, replica) => self.begin(version, replica),
-            ToCoordinator::Accepted(deltas) => self.accept(deltas, ctx),
+    fn handle(&mut self, message: ToCoordinator, ctx: &mut Self::Context) {
+        match message {
+            ToCoordinator::Opened(version, replica) => self.start_replication(version, replica),
+            ToCoordinator::Accepted(updates) => self.apply_updates(updates, ctx),
             ToCoordinator::Settled(x) => self.propose(x, ctx),
-            ToCoordinator::Asked(asked, token) => self.take_client(asked, token, ctx),
-            ToCoordinator::Ended(why) => self.end(why, ctx),
+            ToCoordinator::Request(message, token) => self.add_client(message, token, ctx),
+            ToCoordinator::Ended(reason) => self.end(reason, ctx),
         }
     }
 }
 
-impl Handler<WitnessHeard> for ConsensusCoordinator {
+impl Handler<ValidatorReplied> for ConsensusCoordinator {
     type Result = ();
 
     fn handle(
         &mut self,
-        WitnessHeard { ballot: number, heard }: WitnessHeard,
+        ValidatorReplied { ballot: id, result }: ValidatorReplied,
         ctx: &mut Self::Context,
     ) {
-        let Some(Open { ballot, .. }) = self.ballots.get_mut(&number) else { return };
-        let Surroundings { keys, evidence, .. } = &self.around;
-        if let Some(vote) = ballot.count(heard, &keys.validators) {
-            let before = self.votes.insert(vote.signed.validator.clone(), vote.clone());
-            evidence.compare(&vote, before.as_slice());
-            ballot.name_outvoted(evidence);
+        let Some(OpenBallot { ballot, .. }) = self.ballots.get_mut(&id) else { return };
+        let CoordinatorContext { keys, evidence, .. } = &self.context;
+        if let Some(vote) = ballot.record(result, &keys.validators) {
+            let previous = self.last_votes.insert(vote.signed.validator.clone(), vote.clone());
+            evidence.check_contradiction(&vote, previous.as_slice());
+            ballot.report_outvoted(evidence);
         }
         if ballot.is_complete() {
-            self.close(number, ctx);
+            self.close_ballot(id, ctx);
         } else if ballot.is_certified() {
             let outcome = ballot.outcome();
-            self.decide(number, outcome, ctx);
+            self.decide(id, outcome, ctx);
         }
     }
 }

@@ -23,13 +23,13 @@ impl Evidence {
     }
 
     /// Names the signer of `vote` if it contradicts the `others`, which agree with each other. All are genuine.
-    pub fn compare(&self, vote: &Vote, others: &[Vote]) {
+    pub fn check_contradiction(&self, vote: &Vote, others: &[Vote]) {
         if !others.first().is_some_and(|other| vote.contradicts(other)) {
             return;
         }
         self.cases().entry(vote.signed.validator.clone()).or_insert_with_key(|validator| {
             let (session, validator) = (vote.statement.session_id, validator.clone());
-            self.recorder.record(Event::Contradicted { session, validator });
+            self.recorder.record(Event::ValidatorContradicted { session, validator });
             [vote].into_iter().chain(others).cloned().collect()
         });
     }

@@ -11,27 +11,27 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
-use crate::policy::access::{Caller, Right};
-use crate::policy::admission::Room;
+use crate::policy::access::{Caller, Permission};
+use crate::policy::admission::FreeCapacity;
 use crate::policy::residuals::ResidualHistory;
-use crate::protocol::certificate::Signed;
+use crate::protocol::certificate::ValidatorSignature;
 use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::frame::Frame;
 use crate::protocol::status::SessionStatus;
 use crate::protocol::warning::Warning;
-use crate::session::messages::{Challenge, CostVerdicts, Reading, Verification};
-use crate::session::question::{EntriesQuestion, EntriesState, SessionPicture};
-use crate::session::solve::SourcedDelta;
-use crate::swarm::duty::{Duty, Testimony};
+use crate::session::messages::{Challenge, ReadResult, UpdateVerdicts, Verification};
+use crate::session::query::{EntriesQuery, EntriesResult, SessionPicture};
+use crate::session::solve::SourcedUpdate;
+use crate::swarm::chunk::{MAX_CHUNK_BYTES, MessageError};
 use crate::swarm::node_error::NodeError;
-use crate::swarm::pieces::{BrokenMessage, PIECE_BYTES_MAX};
+use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// Of these messages. Nodes understand each other if their versions differ by one at most.
 pub const VERSION: u32 = 2;
 /// Deeper than any message is nested.
-const DEPTH_MAX: usize = 32;
+const MAX_DEPTH: usize = 32;
 /// Edits or entries that still make a short message.
-const SHORT_ITEMS_MAX: usize = 512;
+const MAX_SHORT_ITEMS: usize = 512;
 
 /// Names a request and all that follows from it, within one connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,16 +40,16 @@ pub struct CallId(pub u64);
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
     /// Begins a call.
-    Ask(CallId, Request),
+    Request(CallId, Request),
     /// The asker has room for one more batch of frames. That is the window of a stream.
-    More(CallId),
+    Credit(CallId),
     /// The asker wants nothing more of this call.
     Cancel(CallId),
     /// The same, but the listener has not left. It may come back, by any node.
     Detach(CallId),
     Reply(CallId, Reply),
     /// The answering node is about to end. The asker begins no more calls, and hangs up after the last one.
-    Leaving,
+    ShuttingDown,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -61,15 +61,15 @@ pub struct Request {
     /// The version that the session must contain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<SystemVersion>,
-    pub task: Task,
+    pub operation: Operation,
 }
 
 /// What one node wants of another.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Task {
-    Answer(SessionId, Question),
+pub enum Operation {
+    Query(SessionId, Query),
     /// Answered by [`Answer::Session`], and then by frames.
-    Follow(Subscription),
+    Subscribe(Subscription),
     /// Answered by [`Answer::Session`], and then by frames if the session is attached to its listener.
     Open {
         /// A [`SessionRecord`](crate::protocol::record::SessionRecord) under the id 0.
@@ -77,15 +77,15 @@ pub enum Task {
         warnings: Vec<Warning>,
     },
     /// Take up a session that the asker has let go of.
-    Adopt(SessionId),
+    TakeOver(SessionId),
     /// Say whether you have this session, without asking the store.
     Find(SessionId),
     /// At most so many of your sessions.
     List(usize),
-    TellRoom,
+    GetCapacity,
     /// Prove that you are a validator, if you are one.
-    Introduce,
-    Witness(SessionId, Duty),
+    Identify,
+    Validator(SessionId, ValidatorRequest),
 }
 
 /// What a listener wants of a session.
@@ -99,32 +99,32 @@ pub struct Subscription {
 
 /// What a client may want of a session, with one answer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Question {
+pub enum Query {
     Status,
     /// The status, when the session has decided on all that its feeds hold now.
     CatchUp,
     Residuals,
     Read {
-        solves: Option<SystemVersion>,
+        min_version: Option<SystemVersion>,
         indices: Option<Vec<u32>>,
     },
-    Costs(Vec<SourcedDelta>),
-    Entries(EntriesQuestion),
+    Update(Vec<SourcedUpdate>),
+    Entries(EntriesQuery),
     Verify(Challenge),
     Certificate(CertificateRequest),
     Picture,
     Delete,
 }
 
-pub type Reply = Result<Answer, NodeError>;
+pub type Reply = Result<Response, NodeError>;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum Response {
     Status(Box<SessionStatus>),
     Residuals(ResidualHistory),
-    Reading(Box<Reading>),
-    Verdicts(CostVerdicts),
-    Entries(EntriesState),
+    ReadResult(Box<ReadResult>),
+    Verdicts(UpdateVerdicts),
+    Entries(EntriesResult),
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
     Deleted,
@@ -132,50 +132,50 @@ pub enum Answer {
     Session(SessionId),
     Frames(Vec<Arc<Frame>>),
     Sessions(Vec<SessionStatus>),
-    Room(Room),
+    FreeCapacity(FreeCapacity),
     Certification(Box<Certification>),
-    Introduction(Option<Signed>),
-    Testimony(Testimony),
+    Identity(Option<ValidatorSignature>),
+    Validator(ValidatorReply),
 }
 
 /// Which of the two connections to a node a call takes, so that short ones never wait behind a solution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Traffic {
+pub enum TrafficClass {
     Short,
     Long,
 }
 
-impl Task {
+impl Operation {
     /// The first [`VERSION`] that understands it.
-    pub fn version(&self) -> u32 {
+    pub fn protocol_version(&self) -> u32 {
         match self {
-            Self::Answer(_, question) => question.version(),
-            Self::Follow(_)
+            Self::Query(_, query) => query.protocol_version(),
+            Self::Subscribe(_)
             | Self::Open { .. }
-            | Self::Adopt(_)
+            | Self::TakeOver(_)
             | Self::Find(_)
             | Self::List(_)
-            | Self::TellRoom => 1,
-            Self::Introduce | Self::Witness(..) => 2,
+            | Self::GetCapacity => 1,
+            Self::Identify | Self::Validator(..) => 2,
         }
     }
 
-    pub fn traffic(&self) -> Traffic {
+    pub fn traffic_class(&self) -> TrafficClass {
         let is_short = match self {
-            Self::Answer(_, question) => question.is_short(),
-            Self::Adopt(_) | Self::Find(_) | Self::TellRoom | Self::Introduce => true,
-            Self::Follow(_) | Self::Open { .. } | Self::List(_) | Self::Witness(..) => false,
+            Self::Query(_, query) => query.is_short(),
+            Self::TakeOver(_) | Self::Find(_) | Self::GetCapacity | Self::Identify => true,
+            Self::Subscribe(_) | Self::Open { .. } | Self::List(_) | Self::Validator(..) => false,
         };
-        if is_short { Traffic::Short } else { Traffic::Long }
+        if is_short { TrafficClass::Short } else { TrafficClass::Long }
     }
 }
 
-impl Question {
+impl Query {
     /// The right that its caller needs.
-    pub fn right(&self) -> Right {
+    pub fn required_permission(&self) -> Permission {
         match self {
-            Self::Costs(_) => Right::Change,
-            Self::Delete => Right::Solve,
+            Self::Update(_) => Permission::Change,
+            Self::Delete => Permission::Solve,
             Self::Status
             | Self::CatchUp
             | Self::Residuals
@@ -183,7 +183,7 @@ impl Question {
             | Self::Entries(_)
             | Self::Verify(_)
             | Self::Certificate(_)
-            | Self::Picture => Right::Read,
+            | Self::Picture => Permission::Read,
         }
     }
 
@@ -196,18 +196,18 @@ impl Question {
             | Self::Entries(_)
             | Self::Verify(_)
             | Self::Picture => true,
-            Self::Read { .. } | Self::Certificate(_) | Self::Costs(_) | Self::Delete => false,
+            Self::Read { .. } | Self::Certificate(_) | Self::Update(_) | Self::Delete => false,
         }
     }
 
-    fn version(&self) -> u32 {
+    fn protocol_version(&self) -> u32 {
         match self {
             Self::CatchUp => 2,
-            Self::Costs(updates) if updates.iter().any(|it| it.report.is_some()) => 2,
+            Self::Update(updates) if updates.iter().any(|it| it.report.is_some()) => 2,
             Self::Status
             | Self::Residuals
             | Self::Read { .. }
-            | Self::Costs(_)
+            | Self::Update(_)
             | Self::Entries(_)
             | Self::Verify(_)
             | Self::Picture
@@ -220,11 +220,11 @@ impl Question {
         match self {
             Self::Status | Self::CatchUp | Self::Delete => true,
             Self::Certificate(request) => !request.include_solution,
-            Self::Costs(updates) => {
-                updates.iter().map(|it| 1 + it.edits()).sum::<usize>() <= SHORT_ITEMS_MAX
+            Self::Update(updates) => {
+                updates.iter().map(|it| 1 + it.edits()).sum::<usize>() <= MAX_SHORT_ITEMS
             }
             Self::Read { indices, .. } => {
-                indices.as_ref().is_some_and(|it| it.len() <= SHORT_ITEMS_MAX)
+                indices.as_ref().is_some_and(|it| it.len() <= MAX_SHORT_ITEMS)
             }
             Self::Residuals | Self::Entries(_) | Self::Verify(_) | Self::Picture => false,
         }
@@ -232,9 +232,9 @@ impl Question {
 }
 
 impl Message {
-    /// None if it takes more than `bytes_max`. Linear in what is written.
-    pub fn to_bytes(&self, bytes_max: usize) -> Option<Vec<u8>> {
-        let mut out = Limited { bytes: Vec::with_capacity(1_024), bytes_max };
+    /// None if it takes more than `max_bytes`. Linear in what is written.
+    pub fn to_bytes(&self, max_bytes: usize) -> Option<Vec<u8>> {
+        let mut out = BoundedWriter { bytes: Vec::with_capacity(1_024), max_bytes };
         rmp_serde::encode::write_named(&mut out, self).ok()?;
         Some(out.bytes)
     }
@@ -243,37 +243,37 @@ impl Message {
     ///
     /// # Errors
     /// They are not a message.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BrokenMessage> {
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, MessageError> {
         let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-        reader.set_max_depth(DEPTH_MAX);
-        let unreadable = |fault: rmp_serde::decode::Error| {
-            BrokenMessage::Unreadable(fault.to_string().chars().take(200).collect())
+        reader.set_max_depth(MAX_DEPTH);
+        let to_error = |error: rmp_serde::decode::Error| {
+            MessageError::Decode(error.to_string().chars().take(200).collect())
         };
-        Self::deserialize(&mut reader).map_err(unreadable)
+        Self::deserialize(&mut reader).map_err(to_error)
     }
 }
 
 /// Takes so many bytes and no more.
-struct Limited {
+struct BoundedWriter {
     bytes: Vec<u8>,
-    bytes_max: usize,
+    max_bytes: usize,
 }
 
-impl Write for Limited {
-    fn write(&mut self, more: &[u8]) -> io::Result<usize> {
-        self.write_all(more).map(|()| more.len())
+impl Write for BoundedWriter {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        self.write_all(buf).map(|()| buf.len())
     }
 
     #[inline]
-    fn write_all(&mut self, more: &[u8]) -> io::Result<()> {
-        if self.bytes.len() + more.len() > self.bytes_max {
+    fn write_all(&mut self, buf: &[u8]) -> io::Result<()> {
+        if self.bytes.len() + buf.len() > self.max_bytes {
             return Err(io::ErrorKind::WriteZero.into());
         }
-        if more.len() > PIECE_BYTES_MAX {
+        if buf.len() > MAX_CHUNK_BYTES {
             // Otherwise the few bytes behind a record would have all of it copied once more.
-            self.bytes.reserve(more.len() + PIECE_BYTES_MAX);
+            self.bytes.reserve(buf.len() + MAX_CHUNK_BYTES);
         }
-        self.bytes.extend_from_slice(more);
+        self.bytes.extend_from_slice(buf);
         Ok(())
     }
 

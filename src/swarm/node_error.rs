@@ -4,43 +4,41 @@ use actix::MailboxError;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::SessionId;
-use crate::policy::access::Right;
+use crate::policy::access::Permission;
 use crate::policy::epochs::VersionError;
-use crate::runtime::feed_log::FeedFault;
-use crate::runtime::storage::{NodeAddress, StorageFault};
-use crate::session::messages::{
-    CostsUnavailable, OpenRefused, QuestionUnavailable, SolutionUnavailable,
-};
+use crate::runtime::feed_log::FeedError;
+use crate::runtime::storage::{NodeAddress, StorageError};
+use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
 
 /// Why a node did not do what it was asked.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
 pub enum NodeError {
     #[error(transparent)]
-    Refused(#[from] OpenRefused),
+    Rejected(#[from] OpenError),
     #[error("there is no session {0}")]
     UnknownSession(SessionId),
     #[error("the caller may not `{0}`")]
-    Forbidden(Right),
+    Forbidden(Permission),
     #[error(transparent)]
-    SolutionUnavailable(#[from] SolutionUnavailable),
+    SolutionUnavailable(#[from] SolutionError),
     #[error("the store cannot be read: {0}")]
-    Store(#[from] StorageFault),
-    #[error("what is kept of session {session} cannot be gone on with: {fault}")]
-    NotRestored { session: SessionId, fault: String },
-    #[error("session {session} has ended, but the store still has it: {fault}")]
-    NotForgotten { session: SessionId, fault: StorageFault },
+    Store(#[from] StorageError),
+    #[error("what is kept of session {session} cannot be gone on with: {error}")]
+    RestoreFailed { session: SessionId, error: String },
+    #[error("session {session} has ended, but the store still has it: {error}")]
+    DeleteFailed { session: SessionId, error: StorageError },
     #[error("session {session} is at the node {owner}")]
-    Elsewhere { session: SessionId, owner: NodeAddress },
+    OwnedElsewhere { session: SessionId, owner: NodeAddress },
     #[error("the node {owner} may have the session, and cannot be reached from this one")]
     Unreachable { owner: NodeAddress },
     #[error(transparent)]
-    Feed(#[from] FeedFault),
+    Feed(#[from] FeedError),
     /// The session itself has refused.
     #[error(transparent)]
-    Unavailable(#[from] QuestionUnavailable),
+    Unavailable(#[from] QueryError),
     /// The answer is too long for a message, or the two nodes do not agree on what was asked.
     #[error("the answer of another node cannot be passed on")]
-    NotRelayed,
+    RelayFailed,
     #[error("the node has stopped")]
     Stopped,
 }
@@ -48,30 +46,30 @@ pub enum NodeError {
 impl NodeError {
     /// Whether the session has left the node, which has done nothing.
     pub fn has_moved(&self) -> bool {
-        matches!(self, Self::Elsewhere { .. }) || *self == CostsUnavailable::Parked.into()
+        matches!(self, Self::OwnedElsewhere { .. }) || *self == SessionError::Evicted.into()
     }
 
     /// Whether the node has refused the request because it may no longer own the session.
     pub fn is_lease_expired(&self) -> bool {
-        *self == CostsUnavailable::LeaseExpired.into()
+        *self == SessionError::LeaseExpired.into()
     }
 
     /// Whether the version that the request requires is known to be lost.
     pub fn is_update_lost(&self) -> bool {
-        use {CostsUnavailable::Version, QuestionUnavailable::Session};
+        use {QueryError::Session, SessionError::Version};
         matches!(self, Self::Unavailable(Session(Version(VersionError::Lost { .. }))))
     }
 
     /// Whether the node is at its end, so that another one may go on with the session.
     pub fn is_draining(&self) -> bool {
-        matches!(self, Self::Refused(OpenRefused::Draining) | Self::Stopped)
-            || *self == CostsUnavailable::Draining.into()
+        matches!(self, Self::Rejected(OpenError::Draining) | Self::Stopped)
+            || *self == SessionError::Draining.into()
     }
 }
 
 impl From<VersionError> for NodeError {
     fn from(error: VersionError) -> Self {
-        CostsUnavailable::Version(error).into()
+        SessionError::Version(error).into()
     }
 }
 
@@ -81,30 +79,30 @@ impl From<MailboxError> for NodeError {
     }
 }
 
-impl From<NodeError> for CostsUnavailable {
+impl From<NodeError> for SessionError {
     fn from(error: NodeError) -> Self {
         match error {
-            NodeError::Refused(refused) => Self::Refused(refused),
+            NodeError::Rejected(error) => Self::Rejected(error),
             NodeError::UnknownSession(session) => Self::UnknownSession(session),
-            NodeError::Forbidden(right) => Self::Forbidden(right),
-            NodeError::NotRestored { session, .. } => Self::Unreadable(session),
-            NodeError::Elsewhere { session, owner } => Self::Elsewhere(session, owner),
-            NodeError::Store(_) | NodeError::Feed(_) | NodeError::NotForgotten { .. } => {
-                Self::StoreSilent
+            NodeError::Forbidden(permission) => Self::Forbidden(permission),
+            NodeError::RestoreFailed { session, .. } => Self::Unreadable(session),
+            NodeError::OwnedElsewhere { session, owner } => Self::OwnedElsewhere(session, owner),
+            NodeError::Store(_) | NodeError::Feed(_) | NodeError::DeleteFailed { .. } => {
+                Self::StoreUnavailable
             }
             NodeError::Unreachable { owner } => Self::Unreachable(owner),
-            NodeError::Unavailable(QuestionUnavailable::Session(unavailable)) => unavailable,
+            NodeError::Unavailable(QueryError::Session(unavailable)) => unavailable,
             NodeError::Unavailable(_)
-            | NodeError::NotRelayed
+            | NodeError::RelayFailed
             | NodeError::SolutionUnavailable(_)
             | NodeError::Stopped => Self::Stopped,
         }
     }
 }
 
-impl From<CostsUnavailable> for NodeError {
-    fn from(unavailable: CostsUnavailable) -> Self {
-        if unavailable == CostsUnavailable::Stopped {
+impl From<SessionError> for NodeError {
+    fn from(unavailable: SessionError) -> Self {
+        if unavailable == SessionError::Stopped {
             Self::Stopped
         } else {
             Self::Unavailable(unavailable.into())
@@ -112,7 +110,7 @@ impl From<CostsUnavailable> for NodeError {
     }
 }
 
-impl From<NodeError> for QuestionUnavailable {
+impl From<NodeError> for QueryError {
     fn from(error: NodeError) -> Self {
         if let NodeError::Unavailable(unavailable) = error {
             unavailable

@@ -8,28 +8,28 @@ use tokio::sync::{Notify, mpsc};
 use crate::ids::PublicKey;
 use crate::runtime::links::Links;
 use crate::runtime::storage::Contact;
-use crate::runtime::tasks::{Spawner, first_of};
+use crate::runtime::tasks::{Spawner, race};
 use crate::runtime::watched::Watched;
+use crate::swarm::chunk::MessageError;
 use crate::swarm::connection::{
-    CALLS_MAX, Connection, Endpoint, Greeted, LinkFault, Outbox, PINGS,
+    Connection, EstablishedStream, LinkContext, LinkError, MAX_OPEN_CALLS, Outbox, PINGS_PER_LEASE,
 };
-use crate::swarm::message::{Answer, CallId, Message, Reply, Request, Traffic};
-use crate::swarm::pieces::BrokenMessage;
-use crate::swarm::solutions::HeldSolutions;
+use crate::swarm::message::{CallId, Message, Reply, Request, Response, TrafficClass};
+use crate::swarm::solution_cache::SolutionCache;
 
 /// Replies that a call may be sent before it takes one: the answer, and a first batch of frames.
-const REPLIES_MAX: usize = 2;
+const MAX_BUFFERED_REPLIES: usize = 2;
 
 /// Tells whether the node of this key holds a lease, as far as is known.
 pub type HasLease = Box<dyn Fn(PublicKey) -> bool + Send + Sync>;
 
 /// The connections over which a node asks.
 pub struct Peers {
-    endpoint: Arc<Endpoint>,
+    context: Arc<LinkContext>,
     network: Arc<dyn Links>,
     spawner: Spawner,
     has_lease: HasLease,
-    links: Mutex<BTreeMap<(PublicKey, Traffic), Arc<Link>>>,
+    links: Mutex<BTreeMap<(PublicKey, TrafficClass), Arc<Link>>>,
     /// Nodes that have answered at their addresses.
     reached: Mutex<BTreeSet<PublicKey>>,
 }
@@ -37,15 +37,15 @@ pub struct Peers {
 struct Link {
     outbox: Outbox,
     /// None while it connects; then the version of the peer, as long as it takes new calls.
-    state: Watched<Option<Result<u32, LinkFault>>>,
-    calls: Mutex<Calls>,
+    state: Watched<Option<Result<u32, LinkError>>>,
+    calls: Mutex<OpenCalls>,
     /// Told when the last call to a node that leaves is over.
-    is_done: Notify,
+    drained: Notify,
 }
 
 #[derive(Default)]
-struct Calls {
-    last: CallId,
+struct OpenCalls {
+    last_id: CallId,
     open: BTreeMap<CallId, mpsc::Sender<Reply>>,
 }
 
@@ -54,24 +54,24 @@ pub struct Call {
     id: CallId,
     link: Arc<Link>,
     replies: mpsc::Receiver<Reply>,
-    is_at_peer: bool,
+    is_open_at_peer: bool,
 }
 
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // Nothing that could panic leaves a map half changed.
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Peers {
     /// Its connections run as tasks of `spawner`.
     pub fn new(
-        endpoint: Arc<Endpoint>,
+        context: Arc<LinkContext>,
         network: Arc<dyn Links>,
         spawner: Spawner,
         has_lease: HasLease,
     ) -> Arc<Self> {
         Arc::new(Self {
-            endpoint,
+            context,
             network,
             spawner,
             has_lease,
@@ -88,137 +88,142 @@ impl Peers {
         self: &Arc<Self>,
         peer: Contact,
         request: Request,
-    ) -> Result<Call, LinkFault> {
+    ) -> Result<Call, LinkError> {
         if !(self.has_lease)(peer.key) {
-            return Err(LinkFault::LeaseLost);
+            return Err(LinkError::LeaseLost);
         }
-        let link = self.link(peer, request.task.traffic());
-        let version = link.state.find(Clone::clone).await?;
-        if version < request.task.version() {
-            return Err(LinkFault::OtherVersion(version));
+        let link = self.link(peer, request.operation.traffic_class());
+        let version = link.state.wait_for(Clone::clone).await?;
+        if version < request.operation.protocol_version() {
+            return Err(LinkError::VersionMismatch(version));
         }
         let mut call = link.begin_call()?;
-        call.link.outbox.send(Message::Ask(call.id, request)).await?;
-        call.is_at_peer = true;
+        call.link.outbox.send(Message::Request(call.id, request)).await?;
+        call.is_open_at_peer = true;
         Ok(call)
     }
 
     /// Connects to a peer that has never answered, and hangs up. If it answers, a refusal means from then on that it is dead.
-    pub async fn meet(&self, peer: Contact) {
+    pub async fn first_contact(&self, peer: Contact) {
         let is_new = !lock(&self.reached).contains(&peer.key);
-        if is_new && let Err(fault) = self.connect(peer).await {
-            self.endpoint.note_end(Some(peer.address.socket), &fault);
+        if is_new && let Err(error) = self.connect(peer).await {
+            self.context.record_disconnect(Some(peer.address.socket), &error);
         }
     }
 
-    fn link(self: &Arc<Self>, peer: Contact, traffic: Traffic) -> Arc<Link> {
+    fn link(self: &Arc<Self>, peer: Contact, class: TrafficClass) -> Arc<Link> {
         let connect = || {
-            let (connection, outbox) = Connection::new(&self.endpoint);
-            let (state, calls, is_done) = Default::default();
-            let link = Arc::new(Link { outbox, state, calls, is_done });
-            let (peers, own) = (Arc::clone(self), Arc::clone(&link));
+            let (connection, outbox) = Connection::new(&self.context);
+            let (state, calls, drained) = Default::default();
+            let link = Arc::new(Link { outbox, state, calls, drained });
+            let (peers, task_link) = (Arc::clone(self), Arc::clone(&link));
             self.spawner.spawn(move || async move {
-                let fault = peers.run(peer, &own, connection).await;
-                peers.endpoint.note_end(Some(peer.address.socket), &fault);
-                lock(&peers.links).remove(&(peer.key, traffic));
-                own.state.replace(Some(Err(fault)));
-                lock(&own.calls).open.clear();
+                let error = peers.run(peer, &task_link, connection).await;
+                peers.context.record_disconnect(Some(peer.address.socket), &error);
+                lock(&peers.links).remove(&(peer.key, class));
+                task_link.state.replace(Some(Err(error)));
+                lock(&task_link.calls).open.clear();
             });
             link
         };
-        Arc::clone(lock(&self.links).entry((peer.key, traffic)).or_insert_with(connect))
+        Arc::clone(lock(&self.links).entry((peer.key, class)).or_insert_with(connect))
     }
 
-    async fn run(&self, peer: Contact, link: &Link, connection: Connection) -> LinkFault {
+    async fn run(&self, peer: Contact, link: &Link, connection: Connection) -> LinkError {
         let stream = match self.connect(peer).await {
             Ok(stream) => stream,
             // The address may be wrong, and its node alive.
-            Err(LinkFault::Refused) if !lock(&self.reached).contains(&peer.key) => {
-                return LinkFault::Closed;
+            Err(LinkError::ConnectionRefused) if !lock(&self.reached).contains(&peer.key) => {
+                return LinkError::Closed;
             }
-            Err(fault) => return fault,
+            Err(error) => return error,
         };
         link.state.replace(Some(Ok(stream.version)));
-        let mut solutions = HeldSolutions::default();
-        let broken = connection.run(stream, |message| link.take(message, &mut solutions));
+        let mut solutions = SolutionCache::default();
+        let failure =
+            connection.run(stream, |message| link.handle_message(message, &mut solutions));
         let done = async {
-            link.is_done.notified().await;
-            LinkFault::Leaving
+            link.drained.notified().await;
+            LinkError::ShuttingDown
         };
-        first_of(broken, first_of(done, self.loss_of_lease(peer.key))).await
+        race(failure, race(done, self.wait_for_lease_loss(peer.key))).await
     }
 
-    async fn connect(&self, peer: Contact) -> Result<Greeted, LinkFault> {
-        let Endpoint { environment, lease, .. } = &*self.endpoint;
+    async fn connect(&self, peer: Contact) -> Result<EstablishedStream, LinkError> {
+        let LinkContext { environment, lease, .. } = &*self.context;
         let connected = self.network.connect(peer.address.socket, peer.key);
         let stream =
-            environment.clock.within(*lease, connected).await.ok_or(LinkFault::Silent)??;
-        let greeted = self.endpoint.greet(stream).await?;
+            environment.clock.timeout(*lease, connected).await.ok_or(LinkError::TimedOut)??;
+        let established = self.context.handshake(stream).await?;
         let mut reached = lock(&self.reached);
         reached.retain(|key| (self.has_lease)(*key));
         reached.insert(peer.key);
-        Ok(greeted)
+        Ok(established)
     }
 
     /// Resolves when a peer has been without a lease for the length of one. It may still answer, but others go on with
     /// its sessions.
-    async fn loss_of_lease(&self, key: PublicKey) -> LinkFault {
-        let Endpoint { environment, lease, .. } = &*self.endpoint;
+    async fn wait_for_lease_loss(&self, key: PublicKey) -> LinkError {
+        let LinkContext { environment, lease, .. } = &*self.context;
         let mut missed = 0;
-        while missed < PINGS {
-            environment.clock.sleep(*lease / PINGS).await;
+        while missed < PINGS_PER_LEASE {
+            environment.clock.sleep(*lease / PINGS_PER_LEASE).await;
             missed = if (self.has_lease)(key) { 0 } else { missed + 1 };
         }
-        LinkFault::LeaseLost
+        LinkError::LeaseLost
     }
 }
 
 impl Link {
-    fn fault(&self) -> Option<LinkFault> {
+    fn error(&self) -> Option<LinkError> {
         self.state.borrow().clone()?.err()
     }
 
-    fn begin_call(self: Arc<Self>) -> Result<Call, LinkFault> {
+    fn begin_call(self: Arc<Self>) -> Result<Call, LinkError> {
         let mut calls = lock(&self.calls);
         // Looked at under the lock: a call that is let in is among those that hear of the end.
-        self.fault().map_or(Ok(()), Err)?;
-        if calls.open.len() >= CALLS_MAX {
-            return Err(LinkFault::TooManyCalls);
+        self.error().map_or(Ok(()), Err)?;
+        if calls.open.len() >= MAX_OPEN_CALLS {
+            return Err(LinkError::TooManyCalls);
         }
-        calls.last.0 += 1;
-        let (id, (sender, replies)) = (calls.last, mpsc::channel(REPLIES_MAX));
+        calls.last_id.0 += 1;
+        let (id, (sender, replies)) = (calls.last_id, mpsc::channel(MAX_BUFFERED_REPLIES));
         calls.open.insert(id, sender);
         drop(calls);
-        Ok(Call { id, link: self, replies, is_at_peer: false })
+        Ok(Call { id, link: self, replies, is_open_at_peer: false })
     }
 
-    fn take(&self, message: Message, solutions: &mut HeldSolutions) -> Result<(), BrokenMessage> {
+    fn handle_message(
+        &self,
+        message: Message,
+        solutions: &mut SolutionCache,
+    ) -> Result<(), MessageError> {
         match message {
             Message::Reply(id, mut reply) => {
-                reply.iter_mut().for_each(|answer| solutions.share(answer));
+                reply.iter_mut().for_each(|response| solutions.deduplicate(response));
                 match lock(&self.calls).open.get(&id) {
-                    Some(call) => call.try_send(reply).map_err(|_| BrokenMessage::OutOfTurn)?,
+                    Some(call) => call.try_send(reply).map_err(|_| MessageError::Unexpected)?,
                     // The first cancellation may have passed a long request.
-                    None if matches!(reply, Ok(Answer::Session(_))) => {
-                        self.outbox.signal(&Message::Cancel(id))
+                    None if matches!(reply, Ok(Response::Session(_))) => {
+                        self.outbox.send_control(&Message::Cancel(id))
                     }
                     None => {}
                 }
             }
-            Message::Leaving => {
-                self.state.replace(Some(Err(LinkFault::Leaving)));
-                self.hang_up_if_done(&lock(&self.calls));
+            Message::ShuttingDown => {
+                self.state.replace(Some(Err(LinkError::ShuttingDown)));
+                self.close_if_drained(&lock(&self.calls));
             }
-            Message::Ask(..) | Message::More(_) | Message::Cancel(_) | Message::Detach(_) => {
-                return Err(BrokenMessage::OutOfTurn);
+            Message::Request(..) | Message::Credit(_) | Message::Cancel(_) | Message::Detach(_) => {
+                return Err(MessageError::Unexpected);
             }
         }
         Ok(())
     }
 
-    fn hang_up_if_done(&self, calls: &Calls) {
-        if calls.open.is_empty() && self.fault().is_some() {
-            self.is_done.notify_one();
+    fn close_if_drained(&self, calls: &OpenCalls) {
+        if calls.open.is_empty() && self.error().is_some() {
+            self.drained.notify_one();
         }
     }
 }
@@ -228,33 +233,33 @@ impl Call {
     ///
     /// # Errors
     /// The connection has ended. Nobody knows whether the peer has done what it was asked.
-    pub async fn reply(&mut self) -> Result<Reply, LinkFault> {
+    pub async fn reply(&mut self) -> Result<Reply, LinkError> {
         let reply = self.replies.recv().await;
-        let reply = reply.ok_or_else(|| self.link.fault().unwrap_or(LinkFault::Closed))?;
-        self.is_at_peer = matches!(reply, Ok(Answer::Session(_) | Answer::Frames(_)));
+        let reply = reply.ok_or_else(|| self.link.error().unwrap_or(LinkError::Closed))?;
+        self.is_open_at_peer = matches!(reply, Ok(Response::Session(_) | Response::Frames(_)));
         Ok(reply)
     }
 
     /// Ends a stream whose listener may come back by another node.
     pub fn detach(mut self) {
-        self.link.outbox.signal(&Message::Detach(self.id));
-        self.is_at_peer = false;
+        self.link.outbox.send_control(&Message::Detach(self.id));
+        self.is_open_at_peer = false;
     }
 
     /// Asks for one more batch of frames.
-    pub fn ask_for_more(&self) {
-        self.link.outbox.signal(&Message::More(self.id));
+    pub fn request_more(&self) {
+        self.link.outbox.send_control(&Message::Credit(self.id));
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
-        if self.is_at_peer {
-            self.link.outbox.signal(&Message::Cancel(self.id));
+        if self.is_open_at_peer {
+            self.link.outbox.send_control(&Message::Cancel(self.id));
         }
         let mut calls = lock(&self.link.calls);
         calls.open.remove(&self.id);
-        self.link.hang_up_if_done(&calls);
+        self.link.close_if_drained(&calls);
     }
 }
 
@@ -274,44 +279,46 @@ mod tests {
     use crate::runtime::links::ByteStream;
     use crate::runtime::storage::NodeAddress;
     use crate::runtime::tasks::TaskHost;
-    use crate::swarm::message::Task;
+    use crate::swarm::message::Operation;
 
     /// Leads to nodes that name version 1, and then only listen.
     #[derive(Debug)]
-    struct ToOldNodes;
+    struct Version1Links;
 
-    impl Links for ToOldNodes {
+    impl Links for Version1Links {
         fn connect(
             &self,
             _: SocketAddr,
             _: PublicKey,
         ) -> LocalBoxFuture<'static, std::io::Result<Box<dyn ByteStream>>> {
-            let (near, mut far) = tokio::io::duplex(64);
+            let (local, mut remote) = tokio::io::duplex(64);
             actix_rt::spawn(async move {
-                far.write_u64(1 << 32).await?;
-                tokio::io::copy(&mut far, &mut tokio::io::sink()).await
+                remote.write_u64(1 << 32).await?;
+                tokio::io::copy(&mut remote, &mut tokio::io::sink()).await
             });
-            Box::pin(async { Ok(Box::new(near) as _) })
+            Box::pin(async { Ok(Box::new(local) as _) })
         }
     }
 
     #[actix_web::test]
-    async fn a_node_of_the_version_before_is_sent_only_what_it_understands() {
-        let endpoint = Endpoint::new(environment(Clock::system()), Duration::from_secs(60));
+    async fn older_peer_receives_only_supported_operations() {
+        let context = LinkContext::new(environment(Clock::system()), Duration::from_secs(60));
         let peers = Peers::new(
-            endpoint.into(),
-            Arc::new(ToOldNodes),
+            context.into(),
+            Arc::new(Version1Links),
             Spawner(TaskHost.start()),
             Box::new(|_| true),
         );
         let address = NodeAddress { socket: ([127, 0, 0, 1], 1).into(), is_encrypted: false };
-        for (task, fault) in
-            [(Task::Introduce, Some(LinkFault::OtherVersion(1))), (Task::TellRoom, None)]
-        {
-            let request = Request { caller: Caller::anybody(), hops: 1, at_least: None, task };
+        for (operation, error) in [
+            (Operation::Identify, Some(LinkError::VersionMismatch(1))),
+            (Operation::GetCapacity, None),
+        ] {
+            let request =
+                Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation };
             assert_eq!(
                 peers.call(Contact { address, key: PublicKey([0; 32]) }, request).await.err(),
-                fault
+                error
             );
         }
     }

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-fn case(name: &str) -> String {
+fn case_path(name: &str) -> String {
     format!("{}/tests/it/cases/{name}.mtx", env!("CARGO_MANIFEST_DIR"))
 }
 
@@ -14,33 +14,38 @@ fn solve(name: &str, arguments: &[&str]) -> (i32, Value, Vec<f64>) {
     let directory = tempfile::TempDir::new().unwrap();
     let output = directory.path().join("x.mtx");
     let run = Command::new(env!("CARGO_BIN_EXE_weir"))
-        .args(["solve", &case(name), "--json", "--output", output.to_str().unwrap()])
+        .args(["solve", &case_path(name), "--json", "--output", output.to_str().unwrap()])
         .args(arguments)
         .stdin(Stdio::null())
         .output()
         .expect("the binary was built for this test");
-    let document: Value =
+    let report: Value =
         serde_json::from_slice(&run.stdout).unwrap_or_else(|error| panic!("{error}: {run:?}"));
     let text = std::fs::read_to_string(&output).expect("x was written");
     let numbers = text.lines().filter(|line| !line.starts_with('%')).skip(1);
-    (run.status.code().unwrap(), document, numbers.map(|line| line.parse().unwrap()).collect())
+    (run.status.code().unwrap(), report, numbers.map(|line| line.parse().unwrap()).collect())
 }
 
 /// The case converges, to what is known of `x`.
-fn check(name: &str, arguments: &[&str], known: &[(usize, f64)], tolerance: f64) -> Value {
-    let (code, document, x) = solve(name, arguments);
-    assert_eq!((code, &document["end_reason"]), (0, &Value::from("converged")), "{document:#}");
-    for &(at, value) in known {
+fn assert_converges(
+    name: &str,
+    arguments: &[&str],
+    expected: &[(usize, f64)],
+    tolerance: f64,
+) -> Value {
+    let (code, report, x) = solve(name, arguments);
+    assert_eq!((code, &report["end_reason"]), (0, &Value::from("converged")), "{report:#}");
+    for &(index, value) in expected {
         assert!(
-            (x[at] - value).abs() <= tolerance,
-            "x[{at}] = {}, not {value}: {document:#}",
-            x[at]
+            (x[index] - value).abs() <= tolerance,
+            "x[{index}] = {}, not {value}: {report:#}",
+            x[index]
         );
     }
-    document
+    report
 }
 
-fn all(values: &[f64]) -> Vec<(usize, f64)> {
+fn indexed(values: &[f64]) -> Vec<(usize, f64)> {
     values.iter().copied().enumerate().collect()
 }
 
@@ -49,95 +54,95 @@ fn text(value: &Value) -> &str {
 }
 
 #[test]
-fn what_a_penalty_holds_does_not_speak_for_the_rest() {
-    let known = [(0, 300.0), (1000, 330.57664654), (1477, 392.91888619), (1500, 349.41456665)];
-    check("penalty-3d", &[], &known, 1e-6);
+fn penalty_rows_do_not_mask_errors_in_other_rows() {
+    let expected = [(0, 300.0), (1000, 330.57664654), (1477, 392.91888619), (1500, 349.41456665)];
+    assert_converges("penalty-3d", &[], &expected, 1e-6);
     let line: Vec<f64> = (0..40).map(|i| f64::from(i) / 39.0).collect();
-    check("penalty-1d", &["-m", "cg", "-p", "jacobi"], &all(&line), 1e-8);
-    check("penalty-1d", &[], &all(&line), 1e-8);
+    assert_converges("penalty-1d", &["-m", "cg", "-p", "jacobi"], &indexed(&line), 1e-8);
+    assert_converges("penalty-1d", &[], &indexed(&line), 1e-8);
 }
 
 #[test]
-fn a_factorisation_gives_what_it_can_and_says_how_good_that_is() {
-    let known = [(0, 1.0000007263852604), (1, 0.9999949020261722), (7, 1.0000054341133766)];
-    let document = check("kkt-121", &[], &known, 1e-9);
-    assert_eq!(document["error_bound"]["kind"], "estimated", "{document:#}");
-    assert!(document["error_bound"]["relative"].as_f64().unwrap() < 1e-9, "{document:#}");
+fn ill_conditioned_direct_solve_reports_its_accuracy() {
+    let expected = [(0, 1.0000007263852604), (1, 0.9999949020261722), (7, 1.0000054341133766)];
+    let report = assert_converges("kkt-121", &[], &expected, 1e-9);
+    assert_eq!(report["error_bound"]["kind"], "estimated", "{report:#}");
+    assert!(report["error_bound"]["relative"].as_f64().unwrap() < 1e-9, "{report:#}");
 
-    let known = [(0, 0.9999999712869407), (7, 1.250404479048926), (8, 0.7069454941952766)];
-    let document = check("hilbert-12", &[], &known, 1e-9);
-    assert!(text(&document["accuracy_warning"]).contains("no digit"), "{document:#}");
+    let expected = [(0, 0.9999999712869407), (7, 1.250404479048926), (8, 0.7069454941952766)];
+    let report = assert_converges("hilbert-12", &[], &expected, 1e-9);
+    assert!(text(&report["accuracy_warning"]).contains("no digit"), "{report:#}");
 }
 
 #[test]
-fn a_residual_that_64_bits_cannot_have_is_not_asked_of_an_x_that_is_right() {
-    let (code, document, x) = solve("closed-switch", &[]);
-    assert_eq!((code, &document["end_reason"]), (0, &Value::from("converged")), "{document:#}");
-    assert!(document["relative_residual"].as_f64().unwrap() > 1e-8, "{document:#}");
-    for (x, known) in x.iter().zip([-0.2, -0.2, -0.4]) {
-        assert!((x - known).abs() < 1e-11, "{x} is not {known}");
+fn accurate_solution_converges_at_the_rounding_floor() {
+    let (code, report, x) = solve("closed-switch", &[]);
+    assert_eq!((code, &report["end_reason"]), (0, &Value::from("converged")), "{report:#}");
+    assert!(report["relative_residual"].as_f64().unwrap() > 1e-8, "{report:#}");
+    for (x, expected) in x.iter().zip([-0.2, -0.2, -0.4]) {
+        assert!((x - expected).abs() < 1e-11, "{x} is not {expected}");
     }
-    assert!(document["error_bound"]["absolute"].as_f64().unwrap() < 1e-10, "{document:#}");
-    assert_eq!(document["rounding_limited"], true, "{document:#}");
+    assert!(report["error_bound"]["absolute"].as_f64().unwrap() < 1e-10, "{report:#}");
+    assert_eq!(report["rounding_limited"], true, "{report:#}");
     // An iterative method stops at the rounding floor too, and its bound covers its larger error.
-    let (code, document, x) = solve("closed-switch", &["-m", "cg"]);
-    assert_eq!((code, &document["rounding_limited"]), (0, &Value::from(true)), "{document:#}");
-    let bound = document["error_bound"]["absolute"].as_f64().unwrap();
-    assert!((x[0] + 0.2).abs() <= bound + 1e-11, "{x:?}: {document:#}");
+    let (code, report, x) = solve("closed-switch", &["-m", "cg"]);
+    assert_eq!((code, &report["rounding_limited"]), (0, &Value::from(true)), "{report:#}");
+    let bound = report["error_bound"]["absolute"].as_f64().unwrap();
+    assert!((x[0] + 0.2).abs() <= bound + 1e-11, "{x:?}: {report:#}");
 }
 
 #[test]
-fn singular_systems_that_balance_have_a_solution_that_is_one_of_many() {
+fn consistent_singular_systems_are_solved() {
     // Least squares by SVD, `numpy.linalg.lstsq`, and by hand.
     let grid = [0.0256140350877193, -0.04175438596491228, 0.01614035087719298];
-    let document = check("no-slack-balanced", &[], &all(&grid), 1e-12);
-    assert_eq!(document["undetermined"][0]["freedom"], "constant", "{document:#}");
+    let report = assert_converges("no-slack-balanced", &[], &indexed(&grid), 1e-12);
+    assert_eq!(report["undetermined"][0]["freedom"], "constant", "{report:#}");
 
     // A x = b, and of least norm: nothing of [1, -2, 1] is in it.
-    let least = [-1.0 / 18.0, 1.0 / 9.0, 5.0 / 18.0];
-    let document = check("ranks-123", &[], &all(&least), 1e-12);
-    assert_eq!(document["undetermined"][0]["freedom"], "vector", "{document:#}");
+    let min_norm = [-1.0 / 18.0, 1.0 / 9.0, 5.0 / 18.0];
+    let report = assert_converges("ranks-123", &[], &indexed(&min_norm), 1e-12);
+    assert_eq!(report["undetermined"][0]["freedom"], "vector", "{report:#}");
 
     // x[i] = i + 1 solves it: each entry with both of its neighbours.
-    let (code, document, x) = solve("ring", &[]);
-    assert_eq!(code, 0, "{document:#}");
+    let (code, report, x) = solve("ring", &[]);
+    assert_eq!(code, 0, "{report:#}");
     for i in 0..12 {
-        let three = [(i + 11) % 12, i, (i + 1) % 12];
-        let known: usize = three.iter().map(|at| at + 1).sum();
-        let sum: f64 = three.iter().map(|at| x[*at]).sum();
-        assert!((sum - known as f64).abs() < 1e-10, "{x:?}");
+        let neighbors = [(i + 11) % 12, i, (i + 1) % 12];
+        let expected: usize = neighbors.iter().map(|index| index + 1).sum();
+        let sum: f64 = neighbors.iter().map(|index| x[*index]).sum();
+        assert!((sum - expected as f64).abs() < 1e-10, "{x:?}");
     }
-    assert_eq!(document["undetermined"].as_array().map(Vec::len), Some(2), "{document:#}");
+    assert_eq!(report["undetermined"].as_array().map(Vec::len), Some(2), "{report:#}");
 }
 
 #[test]
-fn singular_systems_without_a_solution_say_what_does_not_balance() {
-    let (code, document, x) = solve("no-slack-unbalanced", &[]);
-    assert_eq!((code, &document["end_reason"]), (1, &Value::from("singular")), "{document:#}");
-    let lacks = document["undetermined"][0]["excess"].as_f64().unwrap();
-    assert!((lacks + 2.0).abs() < 1e-9, "{document:#}");
-    let hint = text(&document["hint"]);
+fn inconsistent_singular_system_reports_its_imbalance() {
+    let (code, report, x) = solve("no-slack-unbalanced", &[]);
+    assert_eq!((code, &report["end_reason"]), (1, &Value::from("singular")), "{report:#}");
+    let imbalance = report["undetermined"][0]["excess"].as_f64().unwrap();
+    assert!((imbalance + 2.0).abs() < 1e-9, "{report:#}");
+    let hint = text(&report["hint"]);
     assert!(hint.contains("balance") && hint.contains("or hold x["), "{hint}");
     assert!(x.iter().all(|x| x.abs() < 10.0), "{x:?}");
 }
 
 #[test]
-fn an_unknown_that_no_row_names_is_free_and_the_rest_is_solved() {
-    let document = check("dead-bus", &[], &[(0, -0.05), (1, -0.09)], 1e-12);
-    assert_eq!(document["undetermined"][0]["freedom"], "arbitrary", "{document:#}");
+fn disconnected_unknown_is_free_and_the_rest_is_solved() {
+    let report = assert_converges("dead-bus", &[], &[(0, -0.05), (1, -0.09)], 1e-12);
+    assert_eq!(report["undetermined"][0]["freedom"], "arbitrary", "{report:#}");
 }
 
 #[test]
-fn an_arrow_is_solved_in_little_memory_and_by_any_krylov_method() {
-    let ones = all(&[1.0; 1_500]);
-    check("arrow", &["--memory-limit", "1"], &ones, 1e-9);
-    check("arrow", &["--memory-limit", "1", "-m", "direct"], &ones, 1e-9);
+fn arrowhead_matrix_solves_in_little_memory_and_by_krylov_methods() {
+    let ones = indexed(&[1.0; 1_500]);
+    assert_converges("arrow", &["--memory-limit", "1"], &ones, 1e-9);
+    assert_converges("arrow", &["--memory-limit", "1", "-m", "direct"], &ones, 1e-9);
     for method in ["gmres", "bicgstab"] {
-        check("arrow", &["-m", method], &ones, 1e-6);
+        assert_converges("arrow", &["-m", method], &ones, 1e-6);
         // What leads out of a preconditioner that was asked for is just that.
-        let (code, document, _) = solve("arrow", &["-m", method, "-p", "ilu"]);
-        assert_eq!((code, text(&document["end_reason"])), (1, "unsuitable_preconditioner"));
-        let hint = text(&document["hint"]);
+        let (code, report, _) = solve("arrow", &["-m", method, "-p", "ilu"]);
+        assert_eq!((code, text(&report["end_reason"])), (1, "unsuitable_preconditioner"));
+        let hint = text(&report["hint"]);
         assert!(hint.contains("leave the preconditioner out"), "{hint}");
     }
 }

@@ -15,7 +15,7 @@ fn weir(directory: &TempDir, arguments: &[&str]) -> Output {
         .expect("the binary was built for this test")
 }
 
-fn grid(name: &str) -> String {
+fn grid_path(name: &str) -> String {
     format!("{}/scenarios/systems/{name}.mtx", env!("CARGO_MANIFEST_DIR"))
 }
 
@@ -24,8 +24,8 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn the_report_names_what_decides() {
-    let output = weir(&TempDir::new().unwrap(), &["analyze", &grid("case9241pegase")]);
+fn report_shows_the_decisive_matrix_properties() {
+    let output = weir(&TempDir::new().unwrap(), &["analyze", &grid_path("case9241pegase")]);
     assert_eq!(output.status.code(), Some(0));
     let report = text(&output.stdout);
     for part in [
@@ -41,7 +41,7 @@ fn the_report_names_what_decides() {
 
 /// Three buses without a slack: singular, but that one row adds up to 7e-15.
 #[test]
-fn a_last_bit_makes_nothing_certain() {
+fn rounding_error_does_not_prove_strict_dominance() {
     let case = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cases/no-slack-unbalanced.mtx");
     let output = weir(&TempDir::new().unwrap(), &["analyze", case]);
     let report = text(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -52,26 +52,26 @@ fn a_last_bit_makes_nothing_certain() {
 }
 
 #[test]
-fn the_document_holds_a_verdict_for_every_method() {
-    let output = weir(&TempDir::new().unwrap(), &["analyze", "--json", &grid("ieee118")]);
-    let document: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(document["order"], 117);
-    assert_eq!(document["symmetry"]["values"], true);
-    assert_eq!(document["row_dominance"]["kind"], "irreducible");
-    let methods: Vec<&str> = document["suitability"]
+fn json_report_rates_every_method() {
+    let output = weir(&TempDir::new().unwrap(), &["analyze", "--json", &grid_path("ieee118")]);
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["order"], 117);
+    assert_eq!(report["symmetry"]["values"], true);
+    assert_eq!(report["row_dominance"]["kind"], "irreducible");
+    let methods: Vec<&str> = report["suitability"]
         .as_array()
         .unwrap()
         .iter()
-        .map(|prospect| prospect["method"].as_str().unwrap())
+        .map(|suitability| suitability["method"].as_str().unwrap())
         .collect();
     assert_eq!(methods, ["jacobi", "gauss_seidel", "cg", "bicgstab", "gmres", "direct", "hybrid"]);
 }
 
 #[test]
-fn the_pattern_is_drawn_as_svg_and_as_png() {
+fn sparsity_pattern_renders_as_svg_and_png() {
     let directory = TempDir::new().unwrap();
     for name in ["pattern.svg", "pattern.png"] {
-        let output = weir(&directory, &["analyze", &grid("ieee118"), "--picture", name]);
+        let output = weir(&directory, &["analyze", &grid_path("ieee118"), "--picture", name]);
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     }
     let svg = std::fs::read_to_string(directory.path().join("pattern.svg")).unwrap();
@@ -85,7 +85,7 @@ fn the_pattern_is_drawn_as_svg_and_as_png() {
 }
 
 #[test]
-fn bad_input_says_what_to_mend() {
+fn invalid_input_reports_what_to_fix() {
     let directory = TempDir::new().unwrap();
     std::fs::write(
         directory.path().join("wide.mtx"),
@@ -102,13 +102,13 @@ fn bad_input_says_what_to_mend() {
     ] {
         let output = weir(&directory, arguments);
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
-        let complaint = text(&output.stderr);
-        assert!(complaint.contains(message), "{arguments:?}: {complaint}");
+        let stderr = text(&output.stderr);
+        assert!(stderr.contains(message), "{arguments:?}: {stderr}");
     }
 }
 
 #[test]
-fn every_kind_is_generated_and_read_back() {
+fn every_generated_kind_round_trips() {
     let directory = TempDir::new().unwrap();
     for (kind, sizes, order) in [
         ("poisson-2d", &["--side", "5"][..], 25),
@@ -123,8 +123,8 @@ fn every_kind_is_generated_and_read_back() {
         let output = weir(&directory, &[&["generate", kind], sizes].concat());
         assert_eq!(output.status.code(), Some(0), "{kind}: {}", text(&output.stderr));
         let matrix = std::fs::read(directory.path().join(format!("{kind}.mtx"))).unwrap();
-        let read = read_matrix(&matrix[..], ReadLimits::default()).unwrap();
-        assert_eq!(read.rows, order, "{kind}");
+        let parsed = read_matrix(&matrix[..], ReadLimits::default()).unwrap();
+        assert_eq!(parsed.rows, order, "{kind}");
         let rhs = std::fs::read(directory.path().join(format!("{kind}_b.mtx"))).unwrap();
         assert_eq!(read_rhs(&rhs[..], order).unwrap().len(), order, "{kind}");
         let streamed = weir(&directory, &[&["generate", kind, "-o", "-"], sizes].concat());
@@ -133,21 +133,21 @@ fn every_kind_is_generated_and_read_back() {
 }
 
 #[test]
-fn a_known_solution_is_found_again() {
+fn solve_recovers_generated_known_solution() {
     let directory = TempDir::new().unwrap();
-    let made = weir(
+    let generated = weir(
         &directory,
         &["generate", "dominant", "--order", "50", "--known-solution", "-o", "d.mtx"],
     );
-    assert_eq!(made.status.code(), Some(0), "{}", text(&made.stderr));
+    assert_eq!(generated.status.code(), Some(0), "{}", text(&generated.stderr));
     let solved = weir(&directory, &["solve", "d.mtx", "--tolerance", "1e-12", "-o", "found.mtx"]);
     assert_eq!(solved.status.code(), Some(0), "{}", text(&solved.stderr));
     let vector = |name: &str| {
         read_rhs(&std::fs::read(directory.path().join(name)).unwrap()[..], 50).unwrap()
     };
-    let worst = vector("found.mtx")
+    let errors = vector("found.mtx")
         .into_iter()
         .zip(vector("d_x.mtx"))
-        .map(|(one, other)| (one - other).abs());
-    assert!(worst.fold(0.0, f64::max) < 1e-9);
+        .map(|(actual, expected)| (actual - expected).abs());
+    assert!(errors.fold(0.0, f64::max) < 1e-9);
 }

@@ -14,46 +14,47 @@ fn start(arguments: &[&str]) -> (Process, String) {
     command.args(["cluster", "--port", "0", "--lease", "300ms"]).args(arguments);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let mut said = String::new();
-    while !said.contains("Ctrl-C") {
-        said += &lines.next().expect("it goes on").unwrap();
-        said.push('\n');
+    let mut stdout = String::new();
+    while !stdout.contains("Ctrl-C") {
+        stdout += &lines.next().expect("it goes on").unwrap();
+        stdout.push('\n');
     }
-    (Process::of(child), said)
+    (Process::from_child(child), stdout)
 }
 
 #[test]
-fn a_cluster_starts_and_its_commands_show_a_session_at_every_server_that_is_left() {
-    let (mut cluster, said) = start(&[]);
-    assert!(said.starts_with("3 servers share a Redis:\n"), "{said}");
-    let commands: Vec<&str> = said.lines().filter(|line| line.starts_with("  ")).skip(3).collect();
+fn printed_commands_read_the_session_from_every_surviving_node() {
+    let (mut cluster, stdout) = start(&[]);
+    assert!(stdout.starts_with("3 servers share a Redis:\n"), "{stdout}");
+    let commands: Vec<&str> =
+        stdout.lines().filter(|line| line.starts_with("  ")).skip(3).collect();
     let script = format!("set -e\n{}", commands.join("\n"));
     let output = Command::new("sh").args(["-c", &script]).output().unwrap();
-    let answer = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(answer.matches("\"x\":[0.0909").count(), 2, "{said}\n{answer}");
+    let responses = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(responses.matches("\"x\":[0.0909").count(), 2, "{stdout}\n{responses}");
     cluster.signal("-INT");
     assert_eq!(cluster.wait().unwrap().code(), Some(0));
 }
 
 #[test]
-fn a_cluster_uses_the_redis_that_is_named_and_says_why_it_cannot_start() {
+fn cluster_uses_given_redis_and_reports_startup_errors() {
     let redis = Redis::start();
-    let (_cluster, said) = start(&["--nodes", "2", "--store", &redis.address()]);
-    assert!(said.starts_with("2 servers share a Redis:\n"), "{said}");
+    let (_cluster, printed) = start(&["--nodes", "2", "--store", &redis.address()]);
+    assert!(printed.starts_with("2 servers share a Redis:\n"), "{printed}");
     // A machine without a Redis.
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for program in ["sh", "cat"] {
-        symlink(Path::new("/bin").join(program), folder.path().join(program)).unwrap();
+        symlink(Path::new("/bin").join(program), directory.path().join(program)).unwrap();
     }
     for (arguments, reason) in [
         (vec![], "apt-get install redis-server"),
         (vec!["--store", "redis://127.0.0.1:1"], "sessions cannot be kept in that Redis"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-        command.args(["cluster", "--port", "0"]).args(arguments).env("PATH", folder.path());
+        command.args(["cluster", "--port", "0"]).args(arguments).env("PATH", directory.path());
         let output = command.output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{said}");
-        assert!(said.contains(reason), "{said}");
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{printed}");
+        assert!(printed.contains(reason), "{printed}");
     }
 }

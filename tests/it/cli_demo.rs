@@ -15,7 +15,7 @@ fn demo(arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn the_demo_runs_to_its_end_and_every_claim_holds() {
+fn demo_completes_and_all_claims_hold() {
     let output = demo(&["--side", "100"]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(
@@ -24,7 +24,7 @@ fn the_demo_runs_to_its_end_and_every_claim_holds() {
         "{text}\n{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    for said in [
+    for expected in [
         "9,240 unknowns, 37,644 entries, symmetric, INDEFINITE",
         "cg cannot solve it",
         "422",
@@ -32,20 +32,20 @@ fn the_demo_runs_to_its_end_and_every_claim_holds() {
         "curl -N -F matrix=@scenarios/systems/case9241pegase.mtx",
         "┤",
     ] {
-        assert!(text.contains(said), "`{said}` is not in:\n{text}");
+        assert!(text.contains(expected), "`{expected}` is not in:\n{text}");
     }
     assert!(!text.contains('✗') && !text.contains('\x1b'), "{text}");
 }
 
 #[test]
-fn a_grid_that_is_out_of_range_is_an_error_of_the_command_line() {
+fn out_of_range_grid_size_is_a_usage_error() {
     assert_eq!(demo(&["--side", "1"]).status.code(), Some(2));
 }
 
 /// A demo that stays up; killed when the test is over.
-struct Staying(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Staying {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -53,24 +53,24 @@ impl Drop for Staying {
 }
 
 #[test]
-fn a_demo_that_serves_stays_up_with_its_sessions_until_it_is_interrupted() {
+fn demo_with_serve_runs_until_interrupted() {
     let child = Command::new(env!("CARGO_BIN_EXE_weir"))
         .args(["demo", "--serve", "--side", "50"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut demo = Staying(child);
+    let mut demo = KillOnDrop(child);
     let mut lines = BufReader::new(demo.0.stdout.take().unwrap()).lines().map(Result::unwrap);
-    let mut said = String::new();
+    let mut stdout = String::new();
     let address = loop {
-        let line = lines.next().unwrap_or_else(|| panic!("no invitation in:\n{said}"));
+        let line = lines.next().unwrap_or_else(|| panic!("no invitation in:\n{stdout}"));
         if let Some((_, rest)) = line.split_once("the page is http://") {
             break rest.split('/').next().unwrap().parse().unwrap();
         }
-        said += &format!("{line}\n");
+        stdout += &format!("{line}\n");
     };
-    assert!(said.contains("All 7 claims held"), "{said}");
+    assert!(stdout.contains("All 7 claims held"), "{stdout}");
     assert!(get(address, "/").text().contains("<title>"), "the page is served");
     let status = get(address, "/api/v1/status").json();
     assert_eq!(status["sessions"].as_array().map(Vec::len), Some(4), "what was shown: {status}");

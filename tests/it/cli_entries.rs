@@ -20,11 +20,11 @@ fn weir(arguments: &[&str]) -> Output {
         .expect("the binary was built for this test")
 }
 
-fn document(output: &Output) -> Value {
+fn parse_report(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
 }
 
-fn written(directory: &TempDir, system: &LinearSystem) -> String {
+fn write_system(directory: &TempDir, system: &LinearSystem) -> String {
     let path = directory.path().join("A.mtx");
     write_matrix(&mut std::fs::File::create(&path).unwrap(), system.matrix(), &[]).unwrap();
     let rhs = directory.path().join("A_b.mtx");
@@ -32,13 +32,13 @@ fn written(directory: &TempDir, system: &LinearSystem) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-fn grid(name: &str) -> String {
+fn grid_path(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/systems/{name}.mtx"));
     path.to_str().unwrap().to_owned()
 }
 
 #[test]
-fn entries_of_files_are_within_their_proven_bounds() {
+fn entries_are_within_their_proven_bounds() {
     let directory = TempDir::new().unwrap();
     let system = gallery::diagonally_dominant(200, 1_000, 3).unwrap();
     let dense = (0..200).map(|row| {
@@ -48,11 +48,11 @@ fn entries_of_files_are_within_their_proven_bounds() {
         entries
     });
     let x = dense_solution(&dense.collect(), system.rhs()).unwrap();
-    let path = written(&directory, &system);
+    let path = write_system(&directory, &system);
     let output = weir(&[&path, "--entries", "0,150,199", "--accuracy", "1e-5", "--json"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
-    let answer = document(&output);
-    for (entry, index) in answer["entries"].as_array().unwrap().iter().zip([0, 150, 199]) {
+    let report = parse_report(&output);
+    for (entry, index) in report["entries"].as_array().unwrap().iter().zip([0, 150, 199]) {
         assert_eq!(
             (&entry["entry"], &entry["error_bound"]["kind"]),
             (&index.into(), &"proven".into())
@@ -64,8 +64,8 @@ fn entries_of_files_are_within_their_proven_bounds() {
 }
 
 #[test]
-fn grids_are_solved_and_people_are_told() {
-    let output = weir(&[&grid("case9241pegase"), "--entries", "17", "--accuracy", "1e-7"]);
+fn text_output_reports_fallback_to_a_full_solve() {
+    let output = weir(&[&grid_path("case9241pegase"), "--entries", "17", "--accuracy", "1e-7"]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0), "{text}");
     for part in ["9,240 unknowns", "x[17]", "estimated", "solve: ", "over the whole system"] {
@@ -74,21 +74,23 @@ fn grids_are_solved_and_people_are_told() {
 }
 
 #[test]
-fn entries_of_a_grid_agree_with_a_solve() {
+fn grid_entries_match_a_full_solve() {
     let system = {
-        let file = std::fs::File::open(grid("case9241pegase")).unwrap();
+        let file = std::fs::File::open(grid_path("case9241pegase")).unwrap();
         let limits = weir_formats::matrix_market::ReadLimits::default();
-        let read = weir_formats::matrix_market::read_matrix(std::io::BufReader::new(file), limits)
-            .unwrap();
-        LinearSystem::assemble(read.rows, read.cols, read.arrays, vec![1.0; read.rows]).unwrap()
+        let parsed =
+            weir_formats::matrix_market::read_matrix(std::io::BufReader::new(file), limits)
+                .unwrap();
+        LinearSystem::assemble(parsed.rows, parsed.cols, parsed.arrays, vec![1.0; parsed.rows])
+            .unwrap()
     };
     let directory = TempDir::new().unwrap();
-    let path = written(&directory, &system);
+    let path = write_system(&directory, &system);
     let output = weir(&[&path, "--entries", "5,9239", "--absolute-accuracy", "1e-4", "--json"]);
-    let answer = document(&output);
+    let report = parse_report(&output);
     let options = weir_solver::Options { tolerance: 1e-12, ..weir_solver::Options::default() };
     let x = solve(system.matrix(), system.rhs(), options).unwrap().x;
-    for (entry, index) in answer["entries"].as_array().unwrap().iter().zip([5, 9_239]) {
+    for (entry, index) in report["entries"].as_array().unwrap().iter().zip([5, 9_239]) {
         let bound = entry["error_bound"]["absolute"].as_f64().unwrap();
         let error = (entry["value"].as_f64().unwrap() - x[index]).abs();
         assert!(error <= 2.0 * bound && entry["end"] == "reached", "{error:e}: {entry}");
@@ -96,10 +98,10 @@ fn entries_of_a_grid_agree_with_a_solve() {
 }
 
 #[test]
-fn what_is_not_reached_exits_with_1_and_what_makes_no_sense_with_2() {
+fn missed_accuracy_exits_with_1_and_invalid_input_with_2() {
     let directory = TempDir::new().unwrap();
-    let path = written(&directory, &gallery::poisson_2d(100, 3).unwrap());
-    let short = weir(&[
+    let path = write_system(&directory, &gallery::poisson_2d(100, 3).unwrap());
+    let over_budget = weir(&[
         &path,
         "--entries",
         "5050",
@@ -108,14 +110,14 @@ fn what_is_not_reached_exits_with_1_and_what_makes_no_sense_with_2() {
         "--max-touched-entries",
         "100000",
     ]);
-    assert_eq!(short.status.code(), Some(1), "{short:?}");
-    assert!(String::from_utf8_lossy(&short.stdout).contains("budget"), "{short:?}");
-    let ieee = grid("ieee118");
-    let many = vec!["1"; 1_001].join(",");
-    for (arguments, says) in [
+    assert_eq!(over_budget.status.code(), Some(1), "{over_budget:?}");
+    assert!(String::from_utf8_lossy(&over_budget.stdout).contains("budget"), "{over_budget:?}");
+    let ieee = grid_path("ieee118");
+    let too_many = vec!["1"; 1_001].join(",");
+    for (arguments, expected) in [
         (vec!["--entries", "5,900"], "900"),
         (vec!["--entries", "x"], "x"),
-        (vec!["--entries", &many], "1000"),
+        (vec!["--entries", &too_many], "1000"),
         (vec!["--entries", "1", "--accuracy", "2"], "below 1"),
         (vec!["--entries", "1", "--confidence", "0.1"], "0.5"),
         (vec!["--entries", "1", "--method", "cg"], "--method"),
@@ -124,6 +126,6 @@ fn what_is_not_reached_exits_with_1_and_what_makes_no_sense_with_2() {
         let output = weir(&[&[ieee.as_str()], arguments.as_slice()].concat());
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {error}");
-        assert!(error.contains(says), "{arguments:?}: `{says}` is not in: {error}");
+        assert!(error.contains(expected), "{arguments:?}: `{expected}` is not in: {error}");
     }
 }

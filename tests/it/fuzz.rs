@@ -10,7 +10,7 @@ use rand_chacha::rand_core::{Rng, SeedableRng};
 const MUTATIONS: usize = 20_000;
 
 /// Words that decoders trip over.
-const WORDS: [&[u8]; 32] = [
+const TOKENS: [&[u8]; 32] = [
     b"0",
     b"1",
     b"-1",
@@ -60,47 +60,47 @@ impl Mutator {
         let chosen = self.below(self.corpus.len());
         let mut bytes = self.corpus[chosen].clone();
         for _ in 0..=self.below(4) {
-            self.change(&mut bytes);
+            self.mutate(&mut bytes);
         }
         bytes
     }
 
-    fn change(&mut self, bytes: &mut Vec<u8>) {
-        let at = self.below(bytes.len() + 1);
-        let end = (at + self.below(12)).min(bytes.len());
+    fn mutate(&mut self, bytes: &mut Vec<u8>) {
+        let position = self.below(bytes.len() + 1);
+        let end = (position + self.below(12)).min(bytes.len());
         match self.below(7) {
-            0 if at < bytes.len() => bytes[at] ^= 1 << self.below(8),
-            1 => drop(bytes.drain(at..end)),
+            0 if position < bytes.len() => bytes[position] ^= 1 << self.below(8),
+            1 => drop(bytes.drain(position..end)),
             2 => {
-                let copied = bytes[at..end].to_vec();
-                bytes.splice(at..at, copied);
+                let copied = bytes[position..end].to_vec();
+                bytes.splice(position..position, copied);
             }
-            3 => bytes.truncate(at),
+            3 => bytes.truncate(position),
             4 => {
                 let other = self.below(self.corpus.len());
                 let tail = self.corpus[other].clone();
                 let from = self.below(tail.len() + 1);
-                bytes.truncate(at);
+                bytes.truncate(position);
                 bytes.extend_from_slice(&tail[from..]);
             }
-            5 => self.replace_number(bytes, at),
+            5 => self.replace_number(bytes, position),
             _ => {
-                let word = WORDS[self.below(WORDS.len())];
-                bytes.splice(at..at, word.iter().copied());
+                let token = TOKENS[self.below(TOKENS.len())];
+                bytes.splice(position..position, token.iter().copied());
             }
         }
     }
 
     /// Puts a word in the place of the first number at or after `at`: the structure stays whole.
-    fn replace_number(&mut self, bytes: &mut Vec<u8>, at: usize) {
-        let Some(start) = bytes[at..].iter().position(u8::is_ascii_digit) else {
+    fn replace_number(&mut self, bytes: &mut Vec<u8>, position: usize) {
+        let Some(start) = bytes[position..].iter().position(u8::is_ascii_digit) else {
             return;
         };
-        let start = at + start;
+        let start = position + start;
         let length = bytes[start..].iter().position(|byte| !byte.is_ascii_digit());
         let end = length.map_or(bytes.len(), |length| start + length);
-        let word = WORDS[self.below(14)];
-        bytes.splice(start..end, word.iter().copied());
+        let token = TOKENS[self.below(14)];
+        bytes.splice(start..end, token.iter().copied());
     }
 }
 
@@ -113,56 +113,56 @@ fn corpus(target: &str) -> Vec<Vec<u8>> {
 }
 
 /// Runs corpus and mutations; both outcomes must occur often, or the run would prove nothing.
-fn check(target: &str, door: fn(&[u8]) -> bool) {
+fn fuzz(target: &str, decode: fn(&[u8]) -> bool) {
     let corpus = corpus(target);
     assert!(corpus.len() >= 10, "the corpus of {target} is gone");
-    let mut accepted = corpus.iter().filter(|bytes| door(bytes)).count();
+    let mut accepted = corpus.iter().filter(|bytes| decode(bytes)).count();
     assert!(accepted >= 6, "{accepted} of the saved inputs are accepted");
     let mut mutator = Mutator { rng: ChaCha8Rng::seed_from_u64(1), corpus };
     for _ in 0..MUTATIONS {
-        accepted += usize::from(door(&mutator.next()));
+        accepted += usize::from(decode(&mutator.next()));
     }
     assert!((MUTATIONS / 50..MUTATIONS).contains(&accepted), "{accepted} accepted");
 }
 
 #[test]
-fn no_bytes_break_the_matrix_market_reader() {
-    check("matrix_market", invariants::matrix_market);
+fn fuzz_matrix_market_reader() {
+    fuzz("matrix_market", invariants::matrix_market);
 }
 
 #[test]
-fn no_bytes_break_the_json_system_decoder() {
-    check("json_system", invariants::json_system);
+fn fuzz_json_system_decoder() {
+    fuzz("json_system", invariants::json_system);
 }
 
 #[test]
-fn no_bytes_break_the_upload_of_two_files() {
-    check("upload", invariants::upload);
+fn fuzz_file_upload() {
+    fuzz("upload", invariants::upload);
 }
 
 #[test]
-fn no_bytes_break_the_reader_of_cost_updates() {
-    check("costs", invariants::costs);
+fn fuzz_cost_update_parser() {
+    fuzz("costs", invariants::costs);
 }
 
 #[test]
-fn no_bytes_break_the_door_for_callers() {
-    check("access", invariants::access);
+fn fuzz_authentication() {
+    fuzz("access", invariants::access);
 }
 
 #[test]
-fn no_bytes_break_the_reader_of_checks() {
-    check("verify", invariants::verify);
+fn fuzz_verify_request_parser() {
+    fuzz("verify", invariants::verify);
 }
 
 #[test]
-fn no_bytes_break_the_reader_of_messages_between_nodes() {
-    check("link", invariants::link);
+fn fuzz_cluster_message_decoder() {
+    fuzz("link", invariants::link);
 }
 
 /// A change that fails here needs a new version of the messages, which still reads these.
 #[test]
-fn messages_between_nodes_are_read_and_written_as_they_were() {
+fn cluster_message_encoding_is_stable() {
     for bytes in corpus("link") {
         let message = weir::swarm::message::Message::from_bytes(&bytes).unwrap();
         assert!(message.to_bytes(usize::MAX) == Some(bytes), "{message:?}");

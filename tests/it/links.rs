@@ -1,6 +1,6 @@
 //! A real node as another node meets it, and as those meet it who only say that they are one.
 
-mod witness;
+mod validator;
 
 use std::time::Duration;
 
@@ -12,110 +12,123 @@ use weir::policy::access::Caller;
 use weir::runtime::links::tls::TlsLinks;
 use weir::runtime::links::{ByteStream, Links};
 use weir::runtime::storage::Storage;
-use weir::runtime::storage::redis::{Member, RedisStorage};
+use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir::swarm::chunk::{ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
 use weir::swarm::message::{
-    Answer, CallId, Message, Question, Reply, Request, Subscription, Task, VERSION,
+    CallId, Message, Operation, Query, Reply, Request, Response, Subscription, VERSION,
 };
 use weir::swarm::node_error::NodeError;
-use weir::swarm::pieces::{Kind, MESSAGE_BYTES_MAX, PIECE_BYTES_MAX, PieceReader, write_piece};
 
 use crate::http::client::{get, post_json};
 use crate::http::process::Process;
 use crate::storage::Redis;
 
 /// A node, and the key of a lease that the test holds beside it.
-struct Pair {
+struct Fixture {
     node: Process,
     node_key: PublicKey,
-    member: TlsLinks,
+    peer: TlsLinks,
     redis: Redis,
 }
 
 /// The test's end of a connection.
-struct Link {
+struct PeerConnection {
     stream: Box<dyn ByteStream>,
-    pieces: PieceReader,
-    arrived: BytesMut,
+    reader: ChunkReader,
+    buffer: BytesMut,
 }
 
-impl Pair {
+impl Fixture {
     fn start(lease: &str) -> Self {
         Self::start_with(&format!("--lease {lease}"))
     }
 
     fn start_with(flags: &str) -> Self {
-        let (redis, member, hour) =
+        let (redis, peer, hour) =
             (Redis::start(), TlsLinks::generate(), Duration::from_secs(3_600));
         let flags = format!("--store {} {flags}", redis.address());
         let node = Process::start(&Vec::from_iter(flags.split(' ')));
         let (address, host) = (([127, 0, 0, 1], 1).into(), "test".to_owned());
-        let own =
-            Member { address, is_encrypted: false, host, run: 1, lease: hour, key: member.key() };
-        let mut storage = RedisStorage::open(&redis.address(), hour, own).unwrap();
-        let mut leases = std::iter::repeat_with(|| storage.renew_lease().unwrap().others).flatten();
-        Self { node, node_key: leases.next().unwrap().key.unwrap(), member, redis }
+        let identity = NodeIdentity {
+            address,
+            is_encrypted: false,
+            host,
+            run: 1,
+            lease: hour,
+            key: peer.key(),
+        };
+        let mut storage = RedisStorage::open(&redis.address(), hour, identity).unwrap();
+        let mut leases = std::iter::repeat_with(|| storage.renew_lease().unwrap().peers).flatten();
+        Self { node, node_key: leases.next().unwrap().key.unwrap(), peer, redis }
     }
 
     /// None if the node hangs up without naming its version.
-    async fn connect(&self, who: &TlsLinks, version: u32) -> Option<Link> {
-        let mut stream = who.connect(self.node.address, self.node_key).await.unwrap();
+    async fn connect(&self, peer: &TlsLinks, version: u32) -> Option<PeerConnection> {
+        let mut stream = peer.connect(self.node.address, self.node_key).await.unwrap();
         stream.write_u64(u64::from(version) << 32).await.ok()?;
         stream.flush().await.ok()?;
         assert_eq!(stream.read_u64().await.ok()? >> 32, u64::from(VERSION));
-        Some(Link { stream, pieces: PieceReader::new(MESSAGE_BYTES_MAX), arrived: BytesMut::new() })
+        Some(PeerConnection {
+            stream,
+            reader: ChunkReader::new(MAX_MESSAGE_BYTES),
+            buffer: BytesMut::new(),
+        })
     }
 
-    async fn link(&self) -> Link {
-        self.connect(&self.member, VERSION).await.unwrap()
+    async fn link(&self) -> PeerConnection {
+        self.connect(&self.peer, VERSION).await.unwrap()
     }
 
     /// Waits until the node has counted so many connections that it has ended.
-    fn await_refused(&self, why: &str, count: usize) {
-        while get(self.node.address, "/api/v1/swarm").json()["rejected_links"][why] != count {}
+    fn wait_for_rejections(&self, reason: &str, count: usize) {
+        while get(self.node.address, "/api/v1/swarm").json()["rejected_links"][reason] != count {}
     }
 }
 
-impl Link {
+impl PeerConnection {
     /// Whether it has arrived shows in what comes back.
     async fn write(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).await;
         let _ = self.stream.flush().await;
     }
 
-    async fn ask(&mut self, call: u64, task: Task) {
-        self.write(&whole(&asking(call, task))).await;
+    async fn send_request(&mut self, call: u64, operation: Operation) {
+        self.write(&encode(&request_message(call, operation))).await;
     }
 
     /// None when the node has hung up.
     async fn reply(&mut self) -> Option<(u64, Reply)> {
         loop {
-            if let Some(bytes) = self.pieces.next(&mut self.arrived).unwrap() {
+            if let Some(bytes) = self.reader.next_message(&mut self.buffer).unwrap() {
                 let Ok(Message::Reply(call, reply)) = Message::from_bytes(&bytes) else { panic!() };
                 return Some((call.0, reply));
             }
-            self.stream.read_buf(&mut self.arrived).await.ok().filter(|read| *read > 0)?;
+            self.stream.read_buf(&mut self.buffer).await.ok().filter(|read| *read > 0)?;
         }
     }
 }
 
-fn asking(call: u64, task: Task) -> Message {
-    Message::Ask(CallId(call), Request { caller: Caller::anybody(), hops: 1, at_least: None, task })
+fn request_message(call: u64, operation: Operation) -> Message {
+    Message::Request(
+        CallId(call),
+        Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation },
+    )
 }
 
-fn piece(bytes: &[u8]) -> Vec<u8> {
-    let mut piece = vec![];
-    write_piece(&mut piece, Kind::Whole, bytes);
-    piece
+fn chunk(bytes: &[u8]) -> Vec<u8> {
+    let mut chunk = vec![];
+    write_chunk(&mut chunk, ChunkKind::Whole, bytes);
+    chunk
 }
 
-fn whole(message: &Message) -> Vec<u8> {
-    piece(&message.to_bytes(PIECE_BYTES_MAX).unwrap())
+fn encode(message: &Message) -> Vec<u8> {
+    chunk(&message.to_bytes(MAX_CHUNK_BYTES).unwrap())
 }
 
 /// A live session of so many unknowns that is solved.
 fn open(node: &Process, unknowns: usize) -> SessionId {
-    let (places, ones) = (Vec::from_iter(0..unknowns), vec![1; unknowns]);
-    let data = json!({ "row_indices": places, "col_indices": places, "values": ones });
+    let (indices, ones) = (Vec::from_iter(0..unknowns), vec![1; unknowns]);
+    let data = json!({ "row_indices": indices, "col_indices": indices, "values": ones });
     let system =
         json!({ "matrix": { "rows": unknowns, "cols": unknowns, "data": data }, "vector": ones });
     let opened =
@@ -123,123 +136,128 @@ fn open(node: &Process, unknowns: usize) -> SessionId {
     opened.json()["session_id"].as_str().unwrap().parse().unwrap()
 }
 
-fn change(node: &Process, session: SessionId) {
+fn send_update(node: &Process, session: SessionId) {
     let path = format!("/api/v1/sessions/{session}/costs?wait_ms=60000");
-    let answer =
+    let response =
         post_json(node.address, &path, r#"{"delta_costs": {"indices": [0], "values": [1]}}"#);
-    assert_eq!(answer.json()["settled"], true);
+    assert_eq!(response.json()["settled"], true);
 }
 
 #[tokio::test]
-async fn a_peer_whose_key_no_lease_shows_is_told_nothing_and_counted() {
-    let pair = Pair::start("10s");
-    assert!(pair.connect(&TlsLinks::generate(), VERSION).await.is_none());
-    pair.await_refused("unknown_key", 1);
-    assert!(pair.connect(&pair.member, VERSION).await.is_some());
+async fn peer_with_unknown_key_is_rejected_and_counted() {
+    let fixture = Fixture::start("10s");
+    assert!(fixture.connect(&TlsLinks::generate(), VERSION).await.is_none());
+    fixture.wait_for_rejections("unknown_key", 1);
+    assert!(fixture.connect(&fixture.peer, VERSION).await.is_some());
 }
 
 #[tokio::test]
-async fn the_versions_before_and_after_are_understood_and_others_refused() {
-    let mut pair = Pair::start("10s");
-    let mut with_more: Value = serde_json::to_value(asking(7, Task::TellRoom)).unwrap();
-    with_more["Ask"][1]["added_later"] = json!([{ "any": "thing" }]);
+async fn only_adjacent_protocol_versions_are_accepted() {
+    let mut fixture = Fixture::start("10s");
+    let mut extended: Value =
+        serde_json::to_value(request_message(7, Operation::GetCapacity)).unwrap();
+    extended["Request"][1]["added_later"] = json!([{ "any": "thing" }]);
     for version in [VERSION - 1, VERSION + 1, VERSION + 2] {
-        let mut link = pair.connect(&pair.member, version).await.unwrap();
-        link.write(&piece(&rmp_serde::to_vec(&with_more).unwrap())).await;
+        let mut link = fixture.connect(&fixture.peer, version).await.unwrap();
+        link.write(&chunk(&rmp_serde::to_vec(&extended).unwrap())).await;
         assert_eq!(
-            matches!(link.reply().await, Some((7, Ok(Answer::Room(_))))),
+            matches!(link.reply().await, Some((7, Ok(Response::FreeCapacity(_))))),
             version != VERSION + 2
         );
     }
-    pair.await_refused("version_mismatch", 1);
-    let mut log = std::io::BufRead::lines(pair.node.stderr()).map(Result::unwrap);
-    let told = log.find(|line| line.contains("link_rejected")).unwrap();
+    fixture.wait_for_rejections("version_mismatch", 1);
+    let mut log = std::io::BufRead::lines(fixture.node.stderr()).map(Result::unwrap);
+    let message = log.find(|line| line.contains("link_rejected")).unwrap();
     assert!(
-        [VERSION, VERSION + 2].iter().all(|it| told.contains(&format!("version {it}"))),
-        "{told}"
+        [VERSION, VERSION + 2].iter().all(|it| message.contains(&format!("version {it}"))),
+        "{message}"
     );
 }
 
 #[tokio::test]
-async fn a_broken_message_ends_its_connection_and_nothing_after_it_is_done() {
-    let pair = Pair::start("10s");
-    let session = open(&pair.node, 2);
-    let deletion = whole(&asking(1, Task::Answer(session, Question::Delete)));
+async fn malformed_message_closes_connection_and_discards_later_messages() {
+    let fixture = Fixture::start("10s");
+    let session = open(&fixture.node, 2);
+    let deletion = encode(&request_message(1, Operation::Query(session, Query::Delete)));
     let too_long = vec![0, 0xff, 0xff, 0xff];
-    let cut_short = piece(&deletion[4..deletion.len() - 1]);
-    let nested = piece(&[b"\x81\xa3Ask\x92\x01\x81\xa1x", &[0x91; 60_000][..]].concat());
-    let broken = [too_long, vec![9, 0, 0, 0], cut_short, nested, whole(&Message::Leaving)];
-    for (before, bytes) in broken.iter().enumerate() {
-        let mut link = pair.link().await;
+    let truncated = chunk(&deletion[4..deletion.len() - 1]);
+    let nested = chunk(&[b"\x81\xa3Ask\x92\x01\x81\xa1x", &[0x91; 60_000][..]].concat());
+    let malformed = [too_long, vec![9, 0, 0, 0], truncated, nested, encode(&Message::ShuttingDown)];
+    for (index, bytes) in malformed.iter().enumerate() {
+        let mut link = fixture.link().await;
         link.write(&[bytes, &deletion[..]].concat()).await;
         assert_eq!(link.reply().await, None);
-        pair.await_refused("malformed_message", before + 1);
+        fixture.wait_for_rejections("malformed_message", index + 1);
     }
-    let mut link = pair.link().await;
+    let mut link = fixture.link().await;
     link.write(&deletion).await;
-    assert_eq!(link.reply().await, Some((1, Ok(Answer::Deleted))));
+    assert_eq!(link.reply().await, Some((1, Ok(Response::Deleted))));
 }
 
 #[tokio::test]
-async fn a_peer_that_gives_no_sign_of_life_is_given_up() {
-    assert_eq!(Pair::start("1s").link().await.reply().await, None);
+async fn silent_peer_is_disconnected() {
+    assert_eq!(Fixture::start("1s").link().await.reply().await, None);
 }
 
 #[tokio::test]
-async fn a_relayed_request_goes_back_to_its_asker_and_not_on_to_the_owner() {
-    let pair = Pair::start("10s");
-    let other = Process::start(&[
+async fn relayed_request_is_not_relayed_again() {
+    let fixture = Fixture::start("10s");
+    let owner_node = Process::start(&[
         "--store",
-        &pair.redis.address(),
+        &fixture.redis.address(),
         "--durability",
         "sync",
         "--lease",
         "10s",
     ]);
-    let session = open(&other, 2);
-    change(&pair.node, session);
-    let mut link = pair.link().await;
-    link.ask(1, Task::Answer(session, Question::Status)).await;
+    let session = open(&owner_node, 2);
+    send_update(&fixture.node, session);
+    let mut link = fixture.link().await;
+    link.send_request(1, Operation::Query(session, Query::Status)).await;
     let (_, reply) = link.reply().await.unwrap();
     assert!(
-        matches!(reply, Err(NodeError::Elsewhere { owner, .. }) if owner.socket == other.address),
+        matches!(reply, Err(NodeError::OwnedElsewhere { owner, .. }) if owner.socket == owner_node.address),
         "{reply:?}"
     );
 }
 
 #[tokio::test]
-async fn a_stream_is_sent_one_batch_for_each_that_is_asked_for() {
-    let pair = Pair::start("10s");
-    let (session, mut link) = (open(&pair.node, 2), pair.link().await);
-    link.ask(1, Task::Follow(Subscription { session, include_solution: true, from: None })).await;
-    assert_eq!(link.reply().await, Some((1, Ok(Answer::Session(session)))));
+async fn stream_sends_one_batch_per_credit() {
+    let fixture = Fixture::start("10s");
+    let (session, mut link) = (open(&fixture.node, 2), fixture.link().await);
+    link.send_request(
+        1,
+        Operation::Subscribe(Subscription { session, include_solution: true, from: None }),
+    )
+    .await;
+    assert_eq!(link.reply().await, Some((1, Ok(Response::Session(session)))));
     for version in 0..3 {
-        let Some((1, Ok(Answer::Frames(frames)))) = link.reply().await else { panic!() };
+        let Some((1, Ok(Response::Frames(frames)))) = link.reply().await else { panic!() };
         assert_eq!(frames.last().unwrap().system_version.0, version);
-        change(&pair.node, session);
-        link.ask(2 + version, Task::Answer(session, Question::Status)).await;
+        send_update(&fixture.node, session);
+        link.send_request(2 + version, Operation::Query(session, Query::Status)).await;
         assert_eq!(link.reply().await.unwrap().0, 2 + version, "the frames of the change wait");
-        link.write(&whole(&Message::More(CallId(1)))).await;
+        link.write(&encode(&Message::Credit(CallId(1)))).await;
     }
 }
 
 #[tokio::test]
-async fn a_peer_that_reads_nothing_holds_up_nobody_and_short_answers_pass_its_long_ones() {
-    const READINGS: u64 = 40;
-    let pair = Pair::start("10s");
-    let session = open(&pair.node, 100_000);
-    let read = || Task::Answer(session, Question::Read { solves: None, indices: None });
-    let (mut slow, mut quick) = (pair.link().await, pair.link().await);
-    for call in 1..=READINGS {
-        slow.ask(call, read()).await;
+async fn slow_peer_blocks_neither_other_peers_nor_small_replies() {
+    const READS: u64 = 40;
+    let fixture = Fixture::start("10s");
+    let session = open(&fixture.node, 100_000);
+    let read = || Operation::Query(session, Query::Read { min_version: None, indices: None });
+    let (mut slow, mut fast) = (fixture.link().await, fixture.link().await);
+    for call in 1..=READS {
+        slow.send_request(call, read()).await;
     }
-    quick.ask(1, read()).await;
-    let Some((_, Ok(Answer::Reading(reading)))) = quick.reply().await else { panic!() };
-    assert!(*reading.state.unwrap().x == vec![1.0; 100_000]);
-    slow.ask(0, Task::TellRoom).await;
-    let mut before_it = 0;
+    fast.send_request(1, read()).await;
+    let Some((_, Ok(Response::ReadResult(result)))) = fast.reply().await else { panic!() };
+    assert!(*result.state.unwrap().x == vec![1.0; 100_000]);
+    slow.send_request(0, Operation::GetCapacity).await;
+    let mut replies_before = 0;
     while slow.reply().await.unwrap().0 != 0 {
-        before_it += 1;
+        replies_before += 1;
     }
-    assert!(before_it < READINGS / 2, "{before_it}");
+    assert!(replies_before < READS / 2, "{replies_before}");
 }

@@ -3,31 +3,31 @@
 
 use futures_util::future::join_all;
 use weir::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
-use weir::node::{NewSession, Node, Opened};
+use weir::node::{NewSession, Node, OpenedSession};
 use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::status::SessionState;
 use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::config::NodeConfig;
-use weir::session::messages::CostsUnavailable;
-use weir::session::solve::{CostVerdict, SourcedDelta};
+use weir::session::messages::SessionError;
+use weir::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{EditFault, LinearSystem, Mode, SolverExt, XPartialMax};
+use weir_solver::advanced::{EditError, LinearSystem, Mode, PartialXLimit, SolverExt};
 use weir_solver::{BoundKind, Change, MethodName, Options, Solver, Update, gallery};
 
-use crate::support::{dense_of, dense_solution};
+use crate::support::{dense_solution, to_dense};
 
 const TOLERANCE: f64 = 1e-10;
 
 /// The same system as a table, to be changed and solved by other means.
-struct Judge {
+struct DenseOracle {
     dense: Vec<Vec<f64>>,
     rhs: Vec<f64>,
 }
 
-impl Judge {
-    fn of(system: &LinearSystem) -> Self {
-        Self { dense: dense_of(system), rhs: system.rhs().to_vec() }
+impl DenseOracle {
+    fn new(system: &LinearSystem) -> Self {
+        Self { dense: to_dense(system), rhs: system.rhs().to_vec() }
     }
 
     fn solution(&self) -> Vec<f64> {
@@ -37,55 +37,55 @@ impl Judge {
 
 pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
     let options = Options { method, tolerance: TOLERANCE, ..Options::default() };
-    let analysis = Analysis::of(&system);
-    let solver = Solver::open(system, analysis, None, options, Mode::Live).unwrap();
+    let analysis = Analysis::new(&system);
+    let solver = Solver::with_analysis(system, analysis, None, options, Mode::Live).unwrap();
     let stream = StreamOptions {
         live: true,
-        max_x_partial_entries: XPartialMax::All,
+        max_x_partial_entries: PartialXLimit::All,
         ..StreamOptions::default()
     };
     NewSession {
         solver: Box::new(solver),
         stream,
         warnings: vec![],
-        listener: Some(ClientSocket::default()),
+        subscriber: Some(ClientSocket::default()),
     }
 }
 
-pub fn cost(row: usize, added: f64) -> SourcedDelta {
-    let mut delta = Update::default();
-    delta.edit_rhs(row, Change::Add(added), None);
-    SourcedDelta::new(delta, None)
+pub fn add_cost(row: usize, amount: f64) -> SourcedUpdate {
+    let mut update = Update::default();
+    update.edit_rhs(row, Change::Add(amount), None);
+    SourcedUpdate::new(update, None)
 }
 
-fn entry(row: usize, col: usize, value: f64, old_value: Option<f64>) -> SourcedDelta {
-    let mut delta = Update::default();
-    delta.edit_entry(row, col, Change::Set(value), old_value);
-    SourcedDelta::new(delta, None)
+fn set_entry(row: usize, col: usize, value: f64, old_value: Option<f64>) -> SourcedUpdate {
+    let mut update = Update::default();
+    update.edit_entry(row, col, Change::Set(value), old_value);
+    SourcedUpdate::new(update, None)
 }
 
-pub fn accepted(version: u64) -> CostVerdict {
-    CostVerdict::Accepted { system_version: SystemVersion(version) }
+pub fn accepted(version: u64) -> UpdateVerdict {
+    UpdateVerdict::Accepted { system_version: SystemVersion(version) }
 }
 
 /// A listener that applies what it is sent.
-struct Listener {
+struct Subscriber {
     frames: FrameReceiver,
-    read: Vec<Frame>,
+    received: Vec<Frame>,
     x: Vec<f64>,
 }
 
-impl Listener {
-    fn new(opened: Opened, order: usize) -> (SessionId, Self) {
+impl Subscriber {
+    fn new(opened: OpenedSession, order: usize) -> (SessionId, Self) {
         let frames = opened.frames.expect("the session was opened with a listener");
-        (opened.session, Self { frames, read: vec![], x: vec![0.0; order] })
+        (opened.session, Self { frames, received: vec![], x: vec![0.0; order] })
     }
 
     /// Reads on until a frame is what it waits for; frames that came with it are read, too.
-    async fn until(&mut self, is_awaited: impl Fn(&Frame) -> bool) {
+    async fn wait_for(&mut self, predicate: impl Fn(&Frame) -> bool) {
         loop {
             let batch = self.frames.next().await.expect("the stream goes on");
-            let mut is_there = false;
+            let mut found = false;
             for frame in batch.frames() {
                 if let FrameBody::IterationUpdate(update) = &frame.body {
                     let partial = &update.x_partial;
@@ -93,17 +93,17 @@ impl Listener {
                         self.x[index as usize] = value;
                     }
                 }
-                is_there |= is_awaited(frame);
-                self.read.push(Frame::clone(frame));
+                found |= predicate(frame);
+                self.received.push(Frame::clone(frame));
             }
-            if is_there {
+            if found {
                 return;
             }
         }
     }
 
-    async fn until_converged(&mut self, version: u64) {
-        self.until(|frame| {
+    async fn wait_for_convergence(&mut self, version: u64) {
+        self.wait_for(|frame| {
             let FrameBody::ConvergenceSignal(signal) = frame.body else { return false };
             signal.converged && signal.settled_version == Some(SystemVersion(version))
         })
@@ -111,170 +111,173 @@ impl Listener {
     }
 
     /// The last state, against the judge: within the bound where one is proven.
-    fn check(&self, judge: &Judge) {
-        let expected = judge.solution();
+    fn assert_matches(&self, oracle: &DenseOracle) {
+        let expected = oracle.solution();
         let error = self.x.iter().zip(&expected).map(|(x, y)| (x - y).abs()).fold(0.0f64, f64::max);
-        let size = expected.iter().fold(0.0f64, |size, x| size.max(x.abs()));
-        assert!(error <= 1e-6 * size, "error {error:e} of {size:e}");
-        let last = self.read.iter().rev().find_map(|frame| match &frame.body {
+        let scale = expected.iter().fold(0.0f64, |scale, x| scale.max(x.abs()));
+        assert!(error <= 1e-6 * scale, "error {error:e} of {scale:e}");
+        let last = self.received.iter().rev().find_map(|frame| match &frame.body {
             FrameBody::IterationUpdate(update) => update.live,
             _ => None,
         });
         let bound = last.expect("a live state was announced").error_bound;
-        let judged = 1e-13 * size;
-        assert!(bound.kind != BoundKind::Proven || error <= bound.absolute + judged, "{bound:?}");
+        let oracle_error = 1e-13 * scale;
+        assert!(
+            bound.kind != BoundKind::Proven || error <= bound.absolute + oracle_error,
+            "{bound:?}"
+        );
     }
 }
 
-fn node() -> Node {
+fn launch_node() -> Node {
     Node::launch(&NodeConfig::for_cores(2), NodeId::default())
 }
 
 #[actix_web::test]
-async fn a_session_follows_changes_of_costs_and_of_the_matrix() {
-    let node = node();
+async fn session_tracks_cost_and_matrix_updates() {
+    let node = launch_node();
     let system = gallery::diagonally_dominant(60, 300, 3).unwrap();
-    let mut judge = Judge::of(&system);
+    let mut oracle = DenseOracle::new(&system);
     let opened = node.open(live_session(system, MethodName::Hybrid)).await.unwrap();
-    let (session, mut listener) = Listener::new(opened, 60);
-    listener.until_converged(0).await;
+    let (session, mut subscriber) = Subscriber::new(opened, 60);
+    subscriber.wait_for_convergence(0).await;
 
-    judge.rhs[7] += 2.5;
-    let verdicts = node.apply_costs(session, vec![cost(7, 2.5)]).await.unwrap().verdicts;
+    oracle.rhs[7] += 2.5;
+    let verdicts = node.apply_updates(session, vec![add_cost(7, 2.5)]).await.unwrap().verdicts;
     assert_eq!(verdicts, [accepted(1)]);
-    listener.until_converged(1).await;
-    listener.check(&judge);
+    subscriber.wait_for_convergence(1).await;
+    subscriber.assert_matches(&oracle);
 
-    judge.dense[3][59] = 0.01;
-    judge.dense[3][3] *= 2.0;
-    let changes = vec![entry(3, 59, 0.01, None), entry(3, 3, judge.dense[3][3], None)];
-    let verdicts = node.apply_costs(session, changes).await.unwrap().verdicts;
+    oracle.dense[3][59] = 0.01;
+    oracle.dense[3][3] *= 2.0;
+    let updates = vec![set_entry(3, 59, 0.01, None), set_entry(3, 3, oracle.dense[3][3], None)];
+    let verdicts = node.apply_updates(session, updates).await.unwrap().verdicts;
     assert_eq!(verdicts, [accepted(2), accepted(3)]);
-    listener.until_converged(3).await;
-    listener.check(&judge);
-    let told: u64 = listener
-        .read
+    subscriber.wait_for_convergence(3).await;
+    subscriber.assert_matches(&oracle);
+    let reported: u64 = subscriber
+        .received
         .iter()
         .map(|frame| match &frame.body {
             FrameBody::CostsAccepted(accepted) => accepted.updates,
             _ => 0,
         })
         .sum();
-    assert_eq!(told, 3);
+    assert_eq!(reported, 3);
 
     let status = node.status(session).await.unwrap();
     assert_eq!((status.state, status.system_version), (SessionState::Live, SystemVersion(3)));
     let solution = node.solution(session).await.unwrap();
     assert_eq!((solution.system_version, solution.converged), (SystemVersion(3), true));
-    assert_eq!(*solution.x, listener.x);
+    assert_eq!(*solution.x, subscriber.x);
 }
 
 #[actix_web::test]
-async fn a_change_is_applied_as_a_whole_or_not_at_all_and_once() {
-    let node = node();
+async fn updates_are_atomic_and_idempotent() {
+    let node = launch_node();
     let system = gallery::diagonally_dominant(40, 200, 5).unwrap();
-    let mut judge = Judge::of(&system);
+    let mut oracle = DenseOracle::new(&system);
     let opened = node.open(live_session(system, MethodName::Hybrid)).await.unwrap();
-    let (session, mut listener) = Listener::new(opened, 40);
-    listener.until_converged(0).await;
+    let (session, mut subscriber) = Subscriber::new(opened, 40);
+    subscriber.wait_for_convergence(0).await;
 
-    let mut half_bad = Update::default();
-    half_bad.edit_rhs(0, Change::Add(1.0), None);
-    half_bad.edit_rhs(40, Change::Add(1.0), None);
-    let half_bad = SourcedDelta::new(half_bad, None);
-    let stale = entry(2, 2, 9.0, Some(judge.dense[2][2] + 1.0));
+    let mut partly_invalid = Update::default();
+    partly_invalid.edit_rhs(0, Change::Add(1.0), None);
+    partly_invalid.edit_rhs(40, Change::Add(1.0), None);
+    let partly_invalid = SourcedUpdate::new(partly_invalid, None);
+    let stale = set_entry(2, 2, 9.0, Some(oracle.dense[2][2] + 1.0));
     let source = UpdateSource { node: "a".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
-    let named = SourcedDelta { source: Some(source), ..cost(1, 0.5) };
-    let sent = vec![half_bad, named.clone(), stale, named];
-    let verdicts = node.apply_costs(session, sent).await.unwrap().verdicts;
-    let CostVerdict::Refused(faults) = &verdicts[0] else { panic!("{verdicts:?}") };
-    assert_eq!(faults[0].fault, EditFault::RowOutOfRange { row: 40, order: 40 });
+    let keyed = SourcedUpdate { source: Some(source), ..add_cost(1, 0.5) };
+    let updates = vec![partly_invalid, keyed.clone(), stale, keyed];
+    let verdicts = node.apply_updates(session, updates).await.unwrap().verdicts;
+    let UpdateVerdict::Rejected(errors) = &verdicts[0] else { panic!("{verdicts:?}") };
+    assert_eq!(errors[0].error, EditError::RowOutOfRange { row: 40, order: 40 });
     assert_eq!(verdicts[1], accepted(1));
-    let CostVerdict::Refused(faults) = &verdicts[2] else { panic!("{verdicts:?}") };
-    let (held, expected) = (judge.dense[2][2], judge.dense[2][2] + 1.0);
-    assert_eq!(faults[0].fault, EditFault::Stale { held, expected });
-    assert_eq!(verdicts[3], CostVerdict::Duplicate { system_version: SystemVersion(1) });
+    let UpdateVerdict::Rejected(errors) = &verdicts[2] else { panic!("{verdicts:?}") };
+    let (current, expected) = (oracle.dense[2][2], oracle.dense[2][2] + 1.0);
+    assert_eq!(errors[0].error, EditError::Stale { current, expected });
+    assert_eq!(verdicts[3], UpdateVerdict::Duplicate { system_version: SystemVersion(1) });
 
-    judge.rhs[1] += 0.5;
-    listener.until_converged(1).await;
-    listener.check(&judge);
+    oracle.rhs[1] += 0.5;
+    subscriber.wait_for_convergence(1).await;
+    subscriber.assert_matches(&oracle);
 }
 
 #[actix_web::test]
-async fn changes_that_arrive_during_the_first_solve_or_together_all_count() {
-    let node = node();
+async fn concurrent_updates_during_first_solve_are_all_applied() {
+    let node = launch_node();
     let system = gallery::poisson_2d(12, 3).unwrap();
-    let mut judge = Judge::of(&system);
+    let mut oracle = DenseOracle::new(&system);
     let opened = node.open(live_session(system, MethodName::Cg)).await.unwrap();
-    let (session, mut listener) = Listener::new(opened, 144);
-    let sent = (0..200).map(|k| {
-        let (row, added) = (k * 37 % 144, 0.01 * k as f64);
-        judge.rhs[row] += added;
-        node.apply_costs(session, vec![cost(row, added)])
+    let (session, mut subscriber) = Subscriber::new(opened, 144);
+    let requests = (0..200).map(|k| {
+        let (row, amount) = (k * 37 % 144, 0.01 * k as f64);
+        oracle.rhs[row] += amount;
+        node.apply_updates(session, vec![add_cost(row, amount)])
     });
-    let answers = join_all(sent).await;
-    let mut versions: Vec<u64> = answers
+    let replies = join_all(requests).await;
+    let mut versions: Vec<u64> = replies
         .iter()
-        .map(|answer| match answer.as_ref().unwrap().verdicts.as_slice() {
-            [CostVerdict::Accepted { system_version }] => system_version.0,
+        .map(|reply| match reply.as_ref().unwrap().verdicts.as_slice() {
+            [UpdateVerdict::Accepted { system_version }] => system_version.0,
             other => panic!("{other:?}"),
         })
         .collect();
     versions.sort_unstable();
     assert!(versions.into_iter().eq(1..=200));
-    listener.until_converged(200).await;
-    listener.check(&judge);
+    subscriber.wait_for_convergence(200).await;
+    subscriber.assert_matches(&oracle);
 }
 
 #[actix_web::test]
-async fn a_system_that_became_singular_is_told_and_can_be_mended() {
-    let node = node();
+async fn singular_system_is_reported_and_recovers_after_a_fix() {
+    let node = launch_node();
     let system = gallery::diagonally_dominant(30, 120, 8).unwrap();
-    let mut judge = Judge::of(&system);
+    let mut oracle = DenseOracle::new(&system);
     let opened = node.open(live_session(system, MethodName::Hybrid)).await.unwrap();
-    let (session, mut listener) = Listener::new(opened, 30);
-    listener.until_converged(0).await;
+    let (session, mut subscriber) = Subscriber::new(opened, 30);
+    subscriber.wait_for_convergence(0).await;
 
-    let gone: Vec<SourcedDelta> = (0..30).map(|col| entry(4, col, 0.0, None)).collect();
-    node.apply_costs(session, gone).await.unwrap();
-    listener.until(|frame| matches!(frame.body, FrameBody::Error { .. })).await;
-    judge.dense[4] = vec![0.0; 30];
-    judge.dense[4][4] = 3.0;
+    let zero_row: Vec<SourcedUpdate> = (0..30).map(|col| set_entry(4, col, 0.0, None)).collect();
+    node.apply_updates(session, zero_row).await.unwrap();
+    subscriber.wait_for(|frame| matches!(frame.body, FrameBody::Error { .. })).await;
+    oracle.dense[4] = vec![0.0; 30];
+    oracle.dense[4][4] = 3.0;
     let verdicts =
-        node.apply_costs(session, vec![entry(4, 4, 3.0, Some(0.0))]).await.unwrap().verdicts;
+        node.apply_updates(session, vec![set_entry(4, 4, 3.0, Some(0.0))]).await.unwrap().verdicts;
     assert_eq!(verdicts, [accepted(31)]);
-    listener.until_converged(31).await;
-    listener.check(&judge);
+    subscriber.wait_for_convergence(31).await;
+    subscriber.assert_matches(&oracle);
 }
 
 #[actix_web::test]
-async fn only_a_live_session_that_runs_takes_changes() {
-    let node = node();
+async fn only_running_live_sessions_accept_updates() {
+    let node = launch_node();
     let system = gallery::poisson_2d(5, 3).unwrap();
-    let mut once = live_session(system.clone(), MethodName::Cg);
-    once.stream.live = false;
-    let session = node.open(once).await.unwrap().session;
-    let refused = node.apply_costs(session, vec![cost(0, 1.0)]).await;
-    assert_eq!(refused, Err(CostsUnavailable::NotLive));
+    let mut one_shot = live_session(system.clone(), MethodName::Cg);
+    one_shot.stream.live = false;
+    let session = node.open(one_shot).await.unwrap().session;
+    let result = node.apply_updates(session, vec![add_cost(0, 1.0)]).await;
+    assert_eq!(result, Err(SessionError::NotLive));
 
     let opened = node.open(live_session(system, MethodName::Cg)).await.unwrap();
-    let (session, mut listener) = Listener::new(opened, 25);
-    listener.until_converged(0).await;
-    let reading = async move {
-        while let Some(batch) = listener.frames.next().await {
-            listener.read.extend(batch.frames().map(|frame| Frame::clone(frame)));
+    let (session, mut subscriber) = Subscriber::new(opened, 25);
+    subscriber.wait_for_convergence(0).await;
+    let read_all = async move {
+        while let Some(batch) = subscriber.frames.next().await {
+            subscriber.received.extend(batch.frames().map(|frame| Frame::clone(frame)));
         }
-        listener.read
+        subscriber.received
     };
-    let (_, read) = futures_util::future::join(node.drain(), reading).await;
-    let Some(FrameBody::End(end)) = read.last().map(|frame| &frame.body) else {
+    let (_, received) = futures_util::future::join(node.drain(), read_all).await;
+    let Some(FrameBody::End(end)) = received.last().map(|frame| &frame.body) else {
         panic!("the last frame is an end")
     };
     assert_eq!(end.reason, EndReason::Draining);
-    let refused = node.apply_costs(session, vec![cost(0, 1.0)]).await;
-    assert_eq!(refused, Err(CostsUnavailable::Ended));
+    let result = node.apply_updates(session, vec![add_cost(0, 1.0)]).await;
+    assert_eq!(result, Err(SessionError::Ended));
 
-    let nobody = SessionId::from_random_bits(9);
-    let refused = node.apply_costs(nobody, vec![]).await;
-    assert_eq!(refused, Err(CostsUnavailable::UnknownSession(nobody)));
+    let unknown = SessionId::from_random_bits(9);
+    let result = node.apply_updates(unknown, vec![]).await;
+    assert_eq!(result, Err(SessionError::UnknownSession(unknown)));
 }

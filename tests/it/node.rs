@@ -5,43 +5,43 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use weir::ids::{NodeId, SessionId};
-use weir::node::{NewSession, Node, NodeError, Opened};
-use weir::policy::announcing::UpdateEvery;
+use weir::node::{NewSession, Node, NodeError, OpenedSession};
+use weir::policy::publish_interval::UpdateEvery;
 use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::clock::Clock;
 use weir::runtime::config::NodeConfig;
 use weir::stream::frame_channel::ClientSocket;
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, SolverExt, XPartialMax};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, PartialXLimit, SolverExt};
 use weir_solver::{MethodName, Options, Solver, gallery};
 
 fn solver(side: usize, options: Options) -> Box<Solver> {
     let system = gallery::poisson_2d(side, 3).unwrap();
-    let analysis = Analysis::of(&system);
-    Box::new(Solver::open(system, analysis, None, options, Mode::Once).unwrap())
+    let analysis = Analysis::new(&system);
+    Box::new(Solver::with_analysis(system, analysis, None, options, Mode::Once).unwrap())
 }
 
-fn listened(side: usize, method: MethodName, stream: StreamOptions) -> NewSession {
+fn subscribed_session(side: usize, method: MethodName, stream: StreamOptions) -> NewSession {
     let options = Options { method, ..Options::default() };
     NewSession {
         solver: solver(side, options),
         stream,
         warnings: vec![],
-        listener: Some(ClientSocket::default()),
+        subscriber: Some(ClientSocket::default()),
     }
 }
 
-async fn read_to_end(opened: Opened) -> Vec<Frame> {
+async fn read_to_end(opened: OpenedSession) -> Vec<Frame> {
     let mut frames = opened.frames.unwrap();
-    let mut read = Vec::new();
+    let mut received = Vec::new();
     while let Some(batch) = frames.next().await {
-        read.extend(batch.frames().map(|frame| Frame::clone(frame)));
+        received.extend(batch.frames().map(|frame| Frame::clone(frame)));
     }
-    read
+    received
 }
 
-fn end_of(frames: &[Frame]) -> EndReason {
+fn end_reason(frames: &[Frame]) -> EndReason {
     match &frames.last().unwrap().body {
         FrameBody::End(end) => end.reason,
         other => panic!("the last frame is {other:?}"),
@@ -61,33 +61,33 @@ fn assert_gapless(frames: &[Frame]) {
 }
 
 #[actix_web::test]
-async fn a_thousand_sessions_at_once_all_get_their_answer() {
+async fn thousand_concurrent_sessions_all_converge() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
-    let visits = (0..1_000).map(|_| {
+    let clients = (0..1_000).map(|_| {
         let node = node.clone();
         async move {
-            let new = listened(12, MethodName::Cg, StreamOptions::default());
-            read_to_end(node.open(new).await.unwrap()).await
+            let request = subscribed_session(12, MethodName::Cg, StreamOptions::default());
+            read_to_end(node.open(request).await.unwrap()).await
         }
     });
-    for frames in join_all(visits).await {
-        assert_eq!(end_of(&frames), EndReason::Converged);
+    for frames in join_all(clients).await {
+        assert_eq!(end_reason(&frames), EndReason::Converged);
         assert_gapless(&frames);
     }
 }
 
 #[actix_web::test]
-async fn a_lossless_listener_can_rebuild_x_from_the_updates_alone() {
+async fn lossless_subscriber_rebuilds_x_from_updates() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let stream = StreamOptions {
-        max_x_partial_entries: XPartialMax::All,
+        max_x_partial_entries: PartialXLimit::All,
         update_every: UpdateEvery::Every(NonZeroU64::MIN),
         ..StreamOptions::default()
     };
-    let opened = node.open(listened(20, MethodName::Jacobi, stream)).await.unwrap();
+    let opened = node.open(subscribed_session(20, MethodName::Jacobi, stream)).await.unwrap();
     let frames = read_to_end(opened).await;
     assert_gapless(&frames);
-    let mut held = vec![0.0; 400];
+    let mut client_x = vec![0.0; 400];
     let mut solution = None;
     for frame in frames {
         match frame.body {
@@ -95,21 +95,22 @@ async fn a_lossless_listener_can_rebuild_x_from_the_updates_alone() {
                 for (&index, &value) in
                     update.x_partial.indices.iter().zip(&update.x_partial.values)
                 {
-                    held[index as usize] = value;
+                    client_x[index as usize] = value;
                 }
             }
-            FrameBody::Solution(answer) => solution = Some(answer.x),
+            FrameBody::Solution(result) => solution = Some(result.x),
             _ => {}
         }
     }
-    assert_eq!(held, *solution.unwrap());
+    assert_eq!(client_x, *solution.unwrap());
 }
 
 #[actix_web::test]
-async fn a_session_whose_listener_goes_stops_and_can_still_be_asked() {
+async fn session_ends_on_subscriber_disconnect_and_stays_readable() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
-    let opened = node.open(listened(300, MethodName::Jacobi, StreamOptions::default())).await;
-    let Opened { session, frames } = opened.unwrap();
+    let opened =
+        node.open(subscribed_session(300, MethodName::Jacobi, StreamOptions::default())).await;
+    let OpenedSession { session, frames } = opened.unwrap();
     assert_eq!(node.status(session).await.unwrap().end_reason, None);
     drop(frames);
     let ended = loop {
@@ -124,44 +125,46 @@ async fn a_session_whose_listener_goes_stops_and_can_still_be_asked() {
 }
 
 #[actix_web::test]
-async fn a_full_node_refuses_and_a_deleted_session_makes_room() {
+async fn full_node_rejects_sessions_until_one_is_deleted() {
     let config = NodeConfig { max_running_sessions: 1, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
-    let endless = || listened(300, MethodName::Jacobi, StreamOptions::default());
+    let endless = || subscribed_session(300, MethodName::Jacobi, StreamOptions::default());
     let first = node.open(endless()).await.unwrap();
-    assert!(matches!(node.open(endless()).await, Err(NodeError::Refused(_))));
+    assert!(matches!(node.open(endless()).await, Err(NodeError::Rejected(_))));
     let session = first.session;
     node.delete(session).await.unwrap();
-    assert_eq!(end_of(&read_to_end(first).await), EndReason::Deleted);
+    assert_eq!(end_reason(&read_to_end(first).await), EndReason::Deleted);
     assert_eq!(node.delete(session).await, Err(NodeError::UnknownSession(session)));
     assert!(node.open(endless()).await.is_ok());
 }
 
 #[actix_web::test]
-async fn a_draining_node_ends_every_stream_and_takes_no_more() {
+async fn draining_node_ends_streams_and_rejects_sessions() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
-    let endless = || listened(300, MethodName::Jacobi, StreamOptions::default());
+    let endless = || subscribed_session(300, MethodName::Jacobi, StreamOptions::default());
     let streams = [node.open(endless()).await.unwrap(), node.open(endless()).await.unwrap()];
-    let reading = join_all(streams.into_iter().map(read_to_end));
-    let (ends, _) = futures_util::future::join(reading, node.drain()).await;
-    for frames in ends {
-        assert_eq!(end_of(&frames), EndReason::Draining);
+    let read_all = join_all(streams.into_iter().map(read_to_end));
+    let (results, _) = futures_util::future::join(read_all, node.drain()).await;
+    for frames in results {
+        assert_eq!(end_reason(&frames), EndReason::Draining);
     }
     assert!(node.health().await.unwrap().draining);
-    assert!(matches!(node.open(endless()).await, Err(NodeError::Refused(_))));
+    assert!(matches!(node.open(endless()).await, Err(NodeError::Rejected(_))));
 }
 
 #[actix_web::test]
-async fn a_late_listener_learns_what_happened_before_it_came() {
+async fn late_subscriber_receives_catch_up_frames() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
-    let new =
-        NewSession { listener: None, ..listened(16, MethodName::Cg, StreamOptions::default()) };
-    let session = node.open(new).await.unwrap().session;
+    let request = NewSession {
+        subscriber: None,
+        ..subscribed_session(16, MethodName::Cg, StreamOptions::default())
+    };
+    let session = node.open(request).await.unwrap().session;
     while node.status(session).await.unwrap().end_reason.is_none() {
         actix_web::rt::task::yield_now().await;
     }
     let frames = node.subscribe(session, false, None, &ClientSocket::default()).await.unwrap();
-    let frames = read_to_end(Opened { session, frames: Some(frames) }).await;
+    let frames = read_to_end(OpenedSession { session, frames: Some(frames) }).await;
     let kinds: Vec<&str> = frames.iter().map(|frame| frame.body.type_name()).collect();
     assert_eq!(
         kinds,
@@ -174,30 +177,32 @@ async fn a_late_listener_learns_what_happened_before_it_came() {
             "end"
         ]
     );
-    let stranger = SessionId::from_random_bits(1);
-    let refused = node.subscribe(stranger, true, None, &ClientSocket::default()).await.unwrap_err();
-    assert_eq!(refused, NodeError::UnknownSession(stranger));
+    let unknown = SessionId::from_random_bits(1);
+    let error = node.subscribe(unknown, true, None, &ClientSocket::default()).await.unwrap_err();
+    assert_eq!(error, NodeError::UnknownSession(unknown));
 }
 
 #[actix_web::test]
-async fn ended_sessions_give_way_when_memory_is_short() {
+async fn ended_sessions_are_purged_under_memory_pressure() {
     let config = NodeConfig { max_memory_bytes: 2_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
     for _ in 0..60 {
-        let opened =
-            node.open(listened(64, MethodName::Cg, StreamOptions::default())).await.unwrap();
-        assert_eq!(end_of(&read_to_end(opened).await), EndReason::Converged);
+        let opened = node
+            .open(subscribed_session(64, MethodName::Cg, StreamOptions::default()))
+            .await
+            .unwrap();
+        assert_eq!(end_reason(&read_to_end(opened).await), EndReason::Converged);
     }
     let status = node.health().await.unwrap();
     assert_eq!(status.opened_sessions_total, 60);
     assert!(status.ended_sessions < 60, "{status:?}");
-    let huge = listened(200, MethodName::Cg, StreamOptions::default());
-    assert!(matches!(node.open(huge).await, Err(NodeError::Refused(_))));
+    let huge = subscribed_session(200, MethodName::Cg, StreamOptions::default());
+    assert!(matches!(node.open(huge).await, Err(NodeError::Rejected(_))));
 }
 
 /// What every stream must keep, whatever its end: the solution's residual is that of its `x`, and the
 /// updates of a lossless listener lead to that `x`.
-async fn assert_truthful(
+async fn assert_stream_consistent(
     node: &Node,
     dense: &[Vec<f64>],
     rhs: &[f64],
@@ -208,19 +213,20 @@ async fn assert_truthful(
     let values = dense.concat();
     let system =
         LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs.to_vec()).unwrap();
-    let analysis = Analysis::of(&system);
+    let analysis = Analysis::new(&system);
     let solver =
-        Solver::open(system, analysis, guess.clone(), options.clone(), Mode::Once).unwrap();
+        Solver::with_analysis(system, analysis, guess.clone(), options.clone(), Mode::Once)
+            .unwrap();
     let stream =
-        StreamOptions { max_x_partial_entries: XPartialMax::All, ..StreamOptions::default() };
-    let new = NewSession {
+        StreamOptions { max_x_partial_entries: PartialXLimit::All, ..StreamOptions::default() };
+    let request = NewSession {
         solver: Box::new(solver),
         stream,
         warnings: vec![],
-        listener: Some(ClientSocket::default()),
+        subscriber: Some(ClientSocket::default()),
     };
-    let frames = read_to_end(node.open(new).await.unwrap()).await;
-    let mut held = guess.unwrap_or_else(|| vec![0.0; n]);
+    let frames = read_to_end(node.open(request).await.unwrap()).await;
+    let mut client_x = guess.unwrap_or_else(|| vec![0.0; n]);
     let mut last_norm = f64::NAN;
     for frame in &frames {
         match &frame.body {
@@ -228,13 +234,13 @@ async fn assert_truthful(
                 for (&index, &value) in
                     update.x_partial.indices.iter().zip(&update.x_partial.values)
                 {
-                    held[index as usize] = value;
+                    client_x[index as usize] = value;
                 }
                 last_norm = update.residual_norm;
-                assert_residual(dense, rhs, &held, update.residual_norm, &options);
+                assert_residual(dense, rhs, &client_x, update.residual_norm, &options);
             }
             FrameBody::Solution(solution) => {
-                assert_eq!(held, *solution.x, "{options:?}");
+                assert_eq!(client_x, *solution.x, "{options:?}");
                 assert_eq!(solution.residual_norm, last_norm, "{options:?}");
                 assert_residual(dense, rhs, &solution.x, solution.residual_norm, &options);
             }
@@ -244,24 +250,24 @@ async fn assert_truthful(
     }
 }
 
-fn assert_residual(dense: &[Vec<f64>], rhs: &[f64], x: &[f64], claimed: f64, of: &Options) {
+fn assert_residual(dense: &[Vec<f64>], rhs: &[f64], x: &[f64], reported: f64, options: &Options) {
     let product = |row: &Vec<f64>| row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>();
     let residual: f64 = dense.iter().zip(rhs).map(|(row, b)| (b - product(row)).powi(2)).sum();
     let scale: f64 = dense.iter().flatten().chain(rhs).chain(x).map(|a| a.abs()).sum();
-    let difference = (residual.sqrt() - claimed).abs();
+    let difference = (residual.sqrt() - reported).abs();
     assert!(
         difference <= 1e-13 * scale * scale,
-        "{of:?}: claimed {claimed}, is {}",
+        "{options:?}: claimed {reported}, is {}",
         residual.sqrt()
     );
 }
 
 #[actix_web::test]
-async fn whatever_the_end_the_solution_carries_its_own_residual() {
+async fn reported_residual_matches_x_for_every_end_reason() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let diverging = vec![vec![1.0, 2.0], vec![3.0, 1.0]];
-    let sound = vec![vec![2.0, 0.0], vec![0.0, 2.0]];
-    let awkward = vec![vec![3.0, -1.0, 0.5], vec![1.0, 4.0, -1.0], vec![0.25, 1.0, 5.0]];
+    let diagonal = vec![vec![2.0, 0.0], vec![0.0, 2.0]];
+    let nonsymmetric = vec![vec![3.0, -1.0, 0.5], vec![1.0, 4.0, -1.0], vec![0.25, 1.0, 5.0]];
     for method in MethodName::ALL {
         let options = |tolerance, max_iterations| Options {
             method,
@@ -270,18 +276,33 @@ async fn whatever_the_end_the_solution_carries_its_own_residual() {
             ..Options::default()
         };
         if method != MethodName::Cg {
-            assert_truthful(&node, &diverging, &[1.0, 1.0], options(1e-8, 5), None).await;
-            assert_truthful(&node, &awkward, &[1.0, 2.0, 3.0], options(1e-15, 40), None).await;
-            assert_truthful(&node, &awkward, &[1.0, 2.0, 3.0], options(1e-8, 1), None).await;
+            assert_stream_consistent(&node, &diverging, &[1.0, 1.0], options(1e-8, 5), None).await;
+            assert_stream_consistent(
+                &node,
+                &nonsymmetric,
+                &[1.0, 2.0, 3.0],
+                options(1e-15, 40),
+                None,
+            )
+            .await;
+            assert_stream_consistent(
+                &node,
+                &nonsymmetric,
+                &[1.0, 2.0, 3.0],
+                options(1e-8, 1),
+                None,
+            )
+            .await;
         }
         let guess = Some(vec![1.0, 1.0]);
-        assert_truthful(&node, &sound, &[0.0, 0.0], options(1e-8, 100), guess.clone()).await;
-        assert_truthful(&node, &sound, &[2.0, 2.0], options(1e-8, 100), guess).await;
+        assert_stream_consistent(&node, &diagonal, &[0.0, 0.0], options(1e-8, 100), guess.clone())
+            .await;
+        assert_stream_consistent(&node, &diagonal, &[2.0, 2.0], options(1e-8, 100), guess).await;
     }
 }
 
 #[actix_web::test]
-async fn a_session_alone_is_told_what_it_may_take_and_keeps_to_it() {
+async fn gmres_restart_shrinks_to_fit_node_memory_limit() {
     let config = NodeConfig { max_memory_bytes: 3_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
     let options = Options {
@@ -291,14 +312,14 @@ async fn a_session_alone_is_told_what_it_may_take_and_keeps_to_it() {
         ..Options::default()
     };
     let stream = StreamOptions::default();
-    let new = NewSession {
+    let request = NewSession {
         solver: solver(90, options),
         stream,
         warnings: vec![],
-        listener: Some(ClientSocket::default()),
+        subscriber: Some(ClientSocket::default()),
     };
-    let frames = read_to_end(node.open(new).await.unwrap()).await;
-    assert_eq!(end_of(&frames), EndReason::Converged);
+    let frames = read_to_end(node.open(request).await.unwrap()).await;
+    assert_eq!(end_reason(&frames), EndReason::Converged);
     let shortened = frames.iter().any(|frame| match &frame.body {
         FrameBody::Prepared(prepared) => prepared.description.contains("restart shortened"),
         _ => false,
@@ -307,10 +328,11 @@ async fn a_session_alone_is_told_what_it_may_take_and_keeps_to_it() {
 }
 
 #[actix_web::test]
-async fn a_deleted_session_is_off_the_books_when_its_solve_is_back() {
+async fn deleted_session_releases_memory_when_its_quantum_completes() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
-    let opened = node.open(listened(300, MethodName::Jacobi, StreamOptions::default())).await;
-    let Opened { session, frames } = opened.unwrap();
+    let opened =
+        node.open(subscribed_session(300, MethodName::Jacobi, StreamOptions::default())).await;
+    let OpenedSession { session, frames } = opened.unwrap();
     node.delete(session).await.unwrap();
     drop(frames);
     assert_eq!(node.status(session).await, Err(NodeError::UnknownSession(session)));
@@ -325,9 +347,10 @@ async fn a_deleted_session_is_off_the_books_when_its_solve_is_back() {
 }
 
 #[actix_web::test]
-async fn the_time_of_an_ended_session_stands_still() {
+async fn elapsed_time_stops_when_session_ends() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
-    let opened = node.open(listened(12, MethodName::Cg, StreamOptions::default())).await.unwrap();
+    let opened =
+        node.open(subscribed_session(12, MethodName::Cg, StreamOptions::default())).await.unwrap();
     let session = opened.session;
     read_to_end(opened).await;
     let first = node.status(session).await.unwrap().elapsed_ms;
@@ -336,28 +359,31 @@ async fn the_time_of_an_ended_session_stands_still() {
 }
 
 #[actix_web::test]
-async fn a_factorisation_whose_session_is_deleted_frees_its_worker_at_once() {
+async fn deleting_session_cancels_its_factorization() {
     let config = NodeConfig { heavy_workers: 1, ..NodeConfig::for_cores(1) };
     let clock = Clock::system();
     let node = Node::launch(&config, NodeId::default());
     // More than 10¹² operations: a quarter of a minute at the least.
     let system = gallery::diagonally_dominant(16_000, 80_000, 1).unwrap();
-    let analysis = Analysis::of(&system);
+    let analysis = Analysis::new(&system);
     let options = Options { method: MethodName::Direct, ..Options::default() };
-    let solver = Box::new(Solver::open(system, analysis, None, options, Mode::Once).unwrap());
+    let solver =
+        Box::new(Solver::with_analysis(system, analysis, None, options, Mode::Once).unwrap());
     let stream = StreamOptions::default();
-    let new =
-        NewSession { solver, stream, warnings: vec![], listener: Some(ClientSocket::default()) };
-    let Opened { session, frames } = node.open(new).await.unwrap();
+    let request =
+        NewSession { solver, stream, warnings: vec![], subscriber: Some(ClientSocket::default()) };
+    let OpenedSession { session, frames } = node.open(request).await.unwrap();
     let mut frames = frames.unwrap();
-    let is_ordered = |frame: &FrameBody| matches!(frame, FrameBody::Prepared(_));
-    while !frames.next().await.unwrap().frames().any(|frame| is_ordered(&frame.body)) {}
+    let is_prepared = |frame: &FrameBody| matches!(frame, FrameBody::Prepared(_));
+    while !frames.next().await.unwrap().frames().any(|frame| is_prepared(&frame.body)) {}
     node.delete(session).await.unwrap();
-    let deleted = clock.now();
-    let next =
-        node.open(listened(250, MethodName::Direct, StreamOptions::default())).await.unwrap();
-    assert_eq!(end_of(&read_to_end(next).await), EndReason::Converged);
-    let waited = clock.now().since(deleted);
+    let deleted_at = clock.now();
+    let next = node
+        .open(subscribed_session(250, MethodName::Direct, StreamOptions::default()))
+        .await
+        .unwrap();
+    assert_eq!(end_reason(&read_to_end(next).await), EndReason::Converged);
+    let waited = clock.now().since(deleted_at);
     assert!(waited < Duration::from_secs(8), "the next one waited {waited:?} for its worker");
     let status = node.health().await.unwrap();
     assert_eq!(status.running_sessions, 0);

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 /// Runs `weir ARGUMENTS` with nobody at the other end of its standard output; what it says on standard
 /// error, and its exit code.
-fn unread(arguments: &[&str]) -> (String, Option<i32>) {
+fn run_with_closed_stdout(arguments: &[&str]) -> (String, Option<i32>) {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let output = Command::new(env!("CARGO_BIN_EXE_weir"))
@@ -19,19 +19,19 @@ fn unread(arguments: &[&str]) -> (String, Option<i32>) {
 }
 
 #[test]
-fn no_command_fails_because_its_reader_has_gone() {
+fn commands_ignore_broken_pipe() {
     for arguments in [
         &["analyze", "systems/case9241pegase.mtx"][..],
         &["completions", "bash"],
         &["demo", "--side", "50"],
         &["generate", "poisson-2d", "--side", "9", "-o", "-"],
-        &["replay", "cut_off.yaml", "--seed", "1"],
-        &["simulate", "cut_off.yaml", "--seed", "1"],
+        &["replay", "node_isolated.yaml", "--seed", "1"],
+        &["simulate", "node_isolated.yaml", "--seed", "1"],
         &["simulate", "heartbeats.yaml", "--seeds", "1..3"],
         &["solve", "systems/case9241pegase.mtx"],
     ] {
-        let (said, code) = unread(arguments);
-        assert_eq!(code, Some(0), "{arguments:?}: {said}");
-        assert!(!said.contains("panicked"), "{arguments:?}: {said}");
+        let (stderr, code) = run_with_closed_stdout(arguments);
+        assert_eq!(code, Some(0), "{arguments:?}: {stderr}");
+        assert!(!stderr.contains("panicked"), "{arguments:?}: {stderr}");
     }
 }

@@ -9,47 +9,48 @@ use weir::protocol::frame::{FrameBody, Gap};
 use weir::protocol::status::SessionState;
 use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::config::NodeConfig;
-use weir::session::solve::SourcedDelta;
+use weir::session::solve::SourcedUpdate;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Mode, SolverExt, XPartialMax};
+use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;
 
-fn node(history_bytes_max: usize) -> Node {
-    let config = NodeConfig { history_bytes_max, ..NodeConfig::for_cores(2) };
+fn launch_node(max_history_bytes: usize) -> Node {
+    let config = NodeConfig { max_history_bytes, ..NodeConfig::for_cores(2) };
     Node::launch(&config, NodeId::default())
 }
 
 /// Opens a session that nobody listens to.
 async fn open(node: &Node, stream: StreamOptions) -> SessionId {
     let system = gallery::poisson_2d(SIDE, 3).unwrap();
-    let analysis = Analysis::of(&system);
+    let analysis = Analysis::new(&system);
     let options = Options { tolerance: 1e-9, ..Options::default() };
-    let solver = Box::new(Solver::open(system, analysis, None, options, Mode::Live).unwrap());
-    let new = NewSession { solver, stream, warnings: vec![], listener: None };
-    node.open(new).await.unwrap().session
+    let solver =
+        Box::new(Solver::with_analysis(system, analysis, None, options, Mode::Live).unwrap());
+    let request = NewSession { solver, stream, warnings: vec![], subscriber: None };
+    node.open(request).await.unwrap().session
 }
 
 fn lossless() -> StreamOptions {
     StreamOptions {
         live: true,
-        max_x_partial_entries: XPartialMax::All,
+        max_x_partial_entries: PartialXLimit::All,
         ..StreamOptions::default()
     }
 }
 
-/// Waits until `is_enough` of the session's state, version and last number.
-async fn await_status(
+/// Waits until `predicate` of the session's state, version and last number.
+async fn wait_for_status(
     node: &Node,
     session: SessionId,
-    is_enough: impl Fn(SessionState, u64) -> bool,
+    predicate: impl Fn(SessionState, u64) -> bool,
 ) -> FrameSequence {
     loop {
         let status = node.status(session).await.unwrap();
-        if is_enough(status.state, status.system_version.0) {
+        if predicate(status.state, status.system_version.0) {
             return status.sequence;
         }
         actix_web::rt::task::yield_now().await;
@@ -57,7 +58,7 @@ async fn await_status(
 }
 
 /// What a client has put together, over all the times that it listened.
-struct Follower {
+struct ResumingClient {
     frames: Option<FrameReceiver>,
     /// The first frame that it has not had.
     next: FrameSequence,
@@ -66,20 +67,20 @@ struct Follower {
     gaps: Vec<Gap>,
 }
 
-impl Follower {
+impl ResumingClient {
     fn new() -> Self {
         let (frames, next, x) = (None, FrameSequence(1), vec![f64::NAN; ORDER]);
         Self { frames, next, x, kinds: vec![], gaps: vec![] }
     }
 
-    async fn listen(&mut self, node: &Node, session: SessionId, include_solution: bool) {
+    async fn subscribe(&mut self, node: &Node, session: SessionId, include_solution: bool) {
         let socket = ClientSocket::default();
         let from = Some(self.next);
         let frames = node.subscribe(session, include_solution, from, &socket).await.unwrap();
         self.frames = Some(frames);
     }
 
-    fn leave(&mut self) {
+    fn disconnect(&mut self) {
         self.frames = None;
     }
 
@@ -109,119 +110,121 @@ impl Follower {
     }
 }
 
-async fn change(node: &Node, session: SessionId, draws: &mut ChaCha8Rng) {
-    let mut delta = Update::default();
-    for _ in 0..draws.random_range(1..20) {
-        let row = draws.random_range(0..ORDER);
-        delta.edit_rhs(row, Change::Set(draws.random_range(-1.0..1.0)), None);
+async fn send_random_update(node: &Node, session: SessionId, rng: &mut ChaCha8Rng) {
+    let mut changes = Update::default();
+    for _ in 0..rng.random_range(1..20) {
+        let row = rng.random_range(0..ORDER);
+        changes.edit_rhs(row, Change::Set(rng.random_range(-1.0..1.0)), None);
     }
-    let update = SourcedDelta::new(delta, None);
-    node.apply_costs(session, vec![update]).await.unwrap();
+    let update = SourcedUpdate::new(changes, None);
+    node.apply_updates(session, vec![update]).await.unwrap();
 }
 
 /// A listener that comes and goes while a session changes; how many gaps it was told of.
-async fn check(seed: u64, history_bytes_max: usize) -> usize {
-    let mut draws = ChaCha8Rng::seed_from_u64(seed);
-    let node = node(history_bytes_max);
+async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let node = launch_node(max_history_bytes);
     let session = open(&node, lossless()).await;
-    let mut follower = Follower::new();
-    let changes = 60;
-    for _ in 0..changes {
-        change(&node, session, &mut draws).await;
-        if follower.frames.is_none() && draws.random_bool(0.3) {
-            follower.listen(&node, session, true).await;
+    let mut client = ResumingClient::new();
+    let updates = 60;
+    for _ in 0..updates {
+        send_random_update(&node, session, &mut rng).await;
+        if client.frames.is_none() && rng.random_bool(0.3) {
+            client.subscribe(&node, session, true).await;
         }
-        if follower.frames.is_some() {
-            follower.read().await;
-            if draws.random_bool(0.3) {
-                follower.leave();
+        if client.frames.is_some() {
+            client.read().await;
+            if rng.random_bool(0.3) {
+                client.disconnect();
             }
         }
     }
-    let is_settled = |state, version| state == SessionState::Live && version == changes;
-    let last = await_status(&node, session, is_settled).await;
-    if follower.frames.is_none() {
-        follower.listen(&node, session, true).await;
+    let is_settled = |state, version| state == SessionState::Live && version == updates;
+    let last = wait_for_status(&node, session, is_settled).await;
+    if client.frames.is_none() {
+        client.subscribe(&node, session, true).await;
     }
     // The latest state may come before the word that something was missed.
-    while follower.next <= last {
-        follower.read().await;
+    while client.next <= last {
+        client.read().await;
     }
     let solution = node.solution(session).await.unwrap();
-    assert_eq!(follower.x, *solution.x, "seed {seed}, {:?}", follower.kinds);
-    follower.gaps.len()
+    assert_eq!(client.x, *solution.x, "seed {seed}, {:?}", client.kinds);
+    client.gaps.len()
 }
 
 #[actix_web::test]
-async fn who_comes_again_has_what_the_session_has() {
+async fn resumed_subscriber_matches_session_state() {
     for seed in 0..20 {
-        assert_eq!(check(seed, 64 << 20).await, 0, "everything was kept");
+        assert_eq!(count_resume_gaps(seed, 64 << 20).await, 0, "everything was kept");
     }
 }
 
 #[actix_web::test]
-async fn who_comes_again_too_late_is_told_and_has_it_all_the_same() {
+async fn resume_beyond_history_reports_gap_and_catches_up() {
     let mut gaps = 0;
     for seed in 0..20 {
-        gaps += check(seed, 5_000).await;
+        gaps += count_resume_gaps(seed, 5_000).await;
     }
     assert!(gaps > 20, "{gaps} gaps");
 }
 
 #[actix_web::test]
-async fn after_the_end_the_rest_comes_and_the_end_is_last() {
+async fn resume_after_end_replays_remaining_frames() {
     for (history, expected) in [
         (64 << 20, vec!["convergence_signal", "solution", "end"]),
         (0, vec!["convergence_signal", "solution", "gap", "end"]),
     ] {
-        let node = node(history);
+        let node = launch_node(history);
         let session = open(&node, StreamOptions::default()).await;
-        let last = await_status(&node, session, |state, _| state == SessionState::Ended).await;
-        let mut follower = Follower { next: FrameSequence(last.0 - 2), ..Follower::new() };
-        follower.listen(&node, session, true).await;
-        while follower.read().await {}
-        assert_eq!(follower.kinds, expected);
-        assert_eq!(follower.next, last.next());
+        let last = wait_for_status(&node, session, |state, _| state == SessionState::Ended).await;
+        let mut client =
+            ResumingClient { next: FrameSequence(last.0 - 2), ..ResumingClient::new() };
+        client.subscribe(&node, session, true).await;
+        while client.read().await {}
+        assert_eq!(client.kinds, expected);
+        assert_eq!(client.next, last.next());
     }
 }
 
 #[actix_web::test]
-async fn who_has_had_what_was_never_said_begins_anew() {
-    let node = node(64 << 20);
+async fn resume_from_future_sequence_restarts_stream() {
+    let node = launch_node(64 << 20);
     let session = open(&node, lossless()).await;
-    let last = await_status(&node, session, |state, _| state == SessionState::Live).await;
-    let mut follower = Follower { next: FrameSequence(last.0 + 1_000), ..Follower::new() };
-    let from_sequence = follower.next;
-    follower.listen(&node, session, true).await;
-    follower.next = FrameSequence(0);
-    while follower.gaps.is_empty() {
-        follower.read().await;
+    let last = wait_for_status(&node, session, |state, _| state == SessionState::Live).await;
+    let mut client =
+        ResumingClient { next: FrameSequence(last.0 + 1_000), ..ResumingClient::new() };
+    let from_sequence = client.next;
+    client.subscribe(&node, session, true).await;
+    client.next = FrameSequence(0);
+    while client.gaps.is_empty() {
+        client.read().await;
     }
-    assert_eq!(follower.kinds[0], "session_opened");
-    let [Gap { from_sequence: told, continues_after }] = follower.gaps[..] else {
-        panic!("{:?}", follower.gaps)
+    assert_eq!(client.kinds[0], "session_opened");
+    let [Gap { from_sequence: gap_start, continues_after }] = client.gaps[..] else {
+        panic!("{:?}", client.gaps)
     };
-    assert_eq!(told, from_sequence);
+    assert_eq!(gap_start, from_sequence);
     // A check of the state may still have come after the status.
     let now = node.status(session).await.unwrap().sequence;
     assert!((last..=now).contains(&continues_after), "{continues_after:?}");
-    assert_eq!(follower.x, *node.solution(session).await.unwrap().x);
+    assert_eq!(client.x, *node.solution(session).await.unwrap().x);
 }
 
 #[actix_web::test]
-async fn who_wants_no_solution_gets_none_for_what_it_missed() {
-    let node = node(0);
+async fn gap_has_snapshot_only_with_include_solution() {
+    let node = launch_node(0);
     let stream = StreamOptions { live: true, ..StreamOptions::default() };
     let session = open(&node, stream).await;
-    let last = await_status(&node, session, |state, _| state == SessionState::Live).await;
+    let last = wait_for_status(&node, session, |state, _| state == SessionState::Live).await;
     for (include_solution, expected) in [(false, vec!["gap"]), (true, vec!["snapshot", "gap"])] {
-        let mut follower = Follower { next: last, ..Follower::new() };
-        follower.listen(&node, session, include_solution).await;
-        while follower.gaps.is_empty() {
-            follower.read().await;
+        let mut client = ResumingClient { next: last, ..ResumingClient::new() };
+        client.subscribe(&node, session, include_solution).await;
+        while client.gaps.is_empty() {
+            client.read().await;
         }
-        let told = follower.kinds.len().saturating_sub(expected.len());
-        assert_eq!(follower.kinds[told..], expected);
-        assert!(!follower.kinds[..told].contains(&"snapshot"), "{:?}", follower.kinds);
+        let tail_start = client.kinds.len().saturating_sub(expected.len());
+        assert_eq!(client.kinds[tail_start..], expected);
+        assert!(!client.kinds[..tail_start].contains(&"snapshot"), "{:?}", client.kinds);
     }
 }

@@ -1,6 +1,6 @@
 //! The same actors in virtual time: what a scenario shows, and that it shows it every time.
 
-mod liars;
+mod byzantine;
 mod real_links;
 mod reports;
 mod seeded_bugs;
@@ -11,141 +11,142 @@ use std::path::Path;
 use std::time::Duration;
 
 use weir::ids::SystemVersion;
-use weir::policy::correcting::{Cause, DriftKind};
+use weir::policy::correction::{Cause, DriftKind};
 use weir::policy::invariants::Invariant;
 use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::problem::ProblemKind;
 use weir::protocol::verification::VerificationResult;
-use weir::runtime::event::{Event, SessionRemoved, SubscriberLeft};
+use weir::runtime::event::{Event, LeaveReason, RemovalReason};
 use weir::runtime::moment::Moment;
 use weir::runtime::recorder::Record;
+use weir::simulation::runner::{self, RunOutcome};
 use weir::simulation::scenario::Scenario;
-use weir::simulation::trace::{Line, Story};
-use weir::simulation::world::{self, WorldOutcome};
-use weir_solver::advanced::{Correction, EngineName};
+use weir::simulation::trace::{TraceEntry, TraceLog};
+use weir_solver::advanced::{Correction, Strategy};
 
 use crate::sweep::sample_or_full;
 
 const CONSTANT_STORM: &str = include_str!("../../scenarios/storm.yaml");
 const DRIFT: &str = include_str!("../../scenarios/drift.yaml");
-const MEMORY: &str = include_str!("../../scenarios/memory.yaml");
-const HOSTILE_COSTS: &str = include_str!("../../scenarios/hostile_costs.yaml");
+const MEMORY: &str = include_str!("../../scenarios/memory_corruption.yaml");
+const HOSTILE_COSTS: &str = include_str!("../../scenarios/adversarial_updates.yaml");
 const SWARM_OWNERS: &str = include_str!("../../scenarios/swarm_owners.yaml");
-const LIARS: &str = include_str!("../../scenarios/liars.yaml");
+const BYZANTINE: &str = include_str!("../../scenarios/byzantine.yaml");
 const SWARM_DAY: &str = include_str!("../../scenarios/swarm_day.yaml");
 const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
 const CRASH: &str = include_str!("../../scenarios/crash.yaml");
 const MIXED_FAULTS: &str = include_str!("../../scenarios/mixed_faults.yaml");
-const CLIENT_LEAVES: &str = include_str!("../../scenarios/client_leaves.yaml");
+const CLIENT_LEAVES: &str = include_str!("../../scenarios/client_disconnect.yaml");
 
 /// With which each of its corrections is seen.
 const DRIFT_SEED: u64 = 43;
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
 
-fn run(text: &str, seed: u64) -> WorldOutcome {
-    let scenario = Scenario::from_yaml(text).unwrap().in_folder(Path::new(SCENARIOS));
-    world::run(&scenario, seed).unwrap()
+fn run(text: &str, seed: u64) -> RunOutcome {
+    let scenario = Scenario::from_yaml(text).unwrap().with_base_dir(Path::new(SCENARIOS));
+    runner::run(&scenario, seed).unwrap()
 }
 
 /// When this first happened to a session.
-fn first(story: &Story, session: &str, is_it: impl Fn(&Event) -> bool) -> Moment {
-    let record = story.events_of(session).find(|record| is_it(&record.event));
-    record.unwrap_or_else(|| panic!("it never happened to {session}: {story}")).at
+fn first_event_time(trace: &TraceLog, session: &str, predicate: impl Fn(&Event) -> bool) -> Moment {
+    let record = trace.events_of(session).find(|record| predicate(&record.event));
+    record.unwrap_or_else(|| panic!("it never happened to {session}: {trace}")).at
 }
 
 /// When a session first ended, and why.
-fn end_of(story: &Story, session: &str) -> (Moment, EndReason) {
+fn session_end(trace: &TraceLog, session: &str) -> (Moment, EndReason) {
     let end = |record: &Record| match record.event {
         Event::SessionEnded { reason, .. } => Some((record.at, reason)),
         _ => None,
     };
-    let end = story.events_of(session).find_map(end);
-    end.unwrap_or_else(|| panic!("{session} does not end: {story}"))
+    let end = trace.events_of(session).find_map(end);
+    end.unwrap_or_else(|| panic!("{session} does not end: {trace}"))
 }
 
 /// What the client of a session was told of this kind.
-fn told<'s, T>(
-    story: &'s Story,
+fn collect_frames<'s, T>(
+    trace: &'s TraceLog,
     session: &str,
-    read: impl Fn(&'s FrameBody) -> Option<T>,
+    extract: impl Fn(&'s FrameBody) -> Option<T>,
 ) -> Vec<T> {
-    story.frames_of(session).filter_map(|(_, frame)| read(&frame.body)).collect()
+    trace.frames_of(session).filter_map(|(_, frame)| extract(&frame.body)).collect()
 }
 
-fn corrections(story: &Story, session: &str) -> Vec<(Correction, Cause)> {
-    told(story, session, |body| match body {
-        FrameBody::Correction(made) => Some((made.action, made.cause.kind)),
+fn corrections(trace: &TraceLog, session: &str) -> Vec<(Correction, Cause)> {
+    collect_frames(trace, session, |body| match body {
+        FrameBody::Correction(correction) => Some((correction.action, correction.cause.kind)),
         _ => None,
     })
 }
 
-fn checks<'s>(story: &'s Story, session: &str) -> Vec<&'s VerificationResult> {
-    told(story, session, |body| match body {
+fn verifications<'s>(trace: &'s TraceLog, session: &str) -> Vec<&'s VerificationResult> {
+    collect_frames(trace, session, |body| match body {
         FrameBody::VerificationResult(result) => Some(&**result),
         _ => None,
     })
 }
 
-fn solutions(story: &Story, session: &str) -> usize {
-    told(story, session, |body| matches!(body, FrameBody::Solution(_)).then_some(())).len()
+fn solution_count(trace: &TraceLog, session: &str) -> usize {
+    collect_frames(trace, session, |body| matches!(body, FrameBody::Solution(_)).then_some(()))
+        .len()
 }
 
 #[test]
-fn a_client_that_leaves_stops_its_session_and_nobody_elses() {
+fn client_disconnect_ends_only_its_own_session() {
     let outcome = run(CLIENT_LEAVES, 1);
     assert_eq!((outcome.clients_done, outcome.clients), (2, 2));
-    assert_eq!(end_of(&outcome.trace, "hasty").1, EndReason::SubscriberDisconnected);
-    assert_eq!(end_of(&outcome.trace, "patient").1, EndReason::Converged);
+    assert_eq!(session_end(&outcome.trace, "hasty").1, EndReason::SubscriberDisconnected);
+    assert_eq!(session_end(&outcome.trace, "patient").1, EndReason::Converged);
 }
 
 #[test]
-fn equal_seeds_give_equal_bytes_and_others_differ() {
+fn trace_is_determined_by_seed() {
     let traces = [7, 7, 8].map(|seed| run(CLIENT_LEAVES, seed).trace);
     assert_eq!(traces[0], traces[1]);
     assert_ne!(traces[0], traces[2]);
 }
 
 #[test]
-fn worlds_on_other_threads_give_the_same_bytes() {
-    let here = run(CLIENT_LEAVES, 3).trace;
-    let elsewhere: Vec<Story> = std::thread::scope(|threads| {
-        let worlds: Vec<_> =
+fn trace_is_identical_across_threads() {
+    let baseline = run(CLIENT_LEAVES, 3).trace;
+    let traces: Vec<TraceLog> = std::thread::scope(|threads| {
+        let handles: Vec<_> =
             (0..3).map(|_| threads.spawn(|| run(CLIENT_LEAVES, 3).trace)).collect();
-        worlds.into_iter().map(|world| world.join().unwrap()).collect()
+        handles.into_iter().map(|handle| handle.join().unwrap()).collect()
     });
-    assert!(elsewhere.iter().all(|trace| *trace == here));
+    assert!(traces.iter().all(|trace| *trace == baseline));
 }
 
 #[test]
 fn work_takes_simulated_time() {
     let slower =
         CLIENT_LEAVES.replace("workers: 1", "workers: 1\n  picoseconds_per_nonzero: 15000");
-    let ended = |text| end_of(&run(text, 1).trace, "patient").0.nanoseconds();
+    let ended = |text| session_end(&run(text, 1).trace, "patient").0.nanoseconds();
     let (fast, slow) = (ended(CLIENT_LEAVES), ended(&slower));
     assert!(slow > 3 * fast, "{slow} ns against {fast} ns");
 }
 
 #[test]
-fn a_residual_that_leaves_its_way_is_brought_back() {
+fn drifting_residual_is_corrected() {
     let outcome = run(DRIFT, DRIFT_SEED);
     assert_eq!((outcome.clients_done, outcome.clients), (5, 5));
-    let healed = [
+    let expected = [
         ("little", Correction::Damp, Cause::Drift(DriftKind::Trend)),
         ("moderate", Correction::Precondition, Cause::Drift(DriftKind::Trend)),
         ("diverging", Correction::SwitchMethod, Cause::Divergence),
         ("corrupted", Correction::Restart, Cause::Drift(DriftKind::Gap)),
         ("standing", Correction::SwitchMethod, Cause::Stagnation),
     ];
-    for (session, correction, cause) in healed {
+    for (session, correction, cause) in expected {
         assert_eq!(corrections(&outcome.trace, session), [(correction, cause)], "{session}");
-        assert_eq!(end_of(&outcome.trace, session).1, EndReason::Converged, "{session}");
+        assert_eq!(session_end(&outcome.trace, session).1, EndReason::Converged, "{session}");
     }
 }
 
 /// What heals a session is what heals it: without it the same session does not come to its end.
 #[test]
-fn without_corrections_the_same_solves_fail_or_take_far_longer() {
+fn uncorrected_solves_fail_or_take_far_longer() {
     let uncorrected = DRIFT
         .replace("    update_every", "    auto_correction: false\n    update_every")
         .replace("    time_limit: 20 s", "    time_limit: 200 s");
@@ -157,51 +158,55 @@ fn without_corrections_the_same_solves_fail_or_take_far_longer() {
         ("standing", EndReason::Stagnated),
     ] {
         assert_eq!(corrections(&outcome.trace, session), [], "{session}");
-        assert_eq!(end_of(&outcome.trace, session).1, reason, "{session}");
+        assert_eq!(session_end(&outcome.trace, session).1, reason, "{session}");
     }
     // The directions of `corrupted` are conjugate no longer, and it is never told.
-    let iterations = |outcome: &WorldOutcome| {
+    let iterations = |outcome: &RunOutcome| {
         let end = |body: &FrameBody| match body {
             FrameBody::End(end) => Some(end.iterations),
             _ => None,
         };
-        told(&outcome.trace, "corrupted", end)[0]
+        collect_frames(&outcome.trace, "corrupted", end)[0]
     };
-    let (alone, corrected) = (iterations(&outcome), iterations(&run(DRIFT, DRIFT_SEED)));
-    assert!(alone > 3 * corrected, "{alone} iterations against {corrected}");
+    let (without_correction, corrected) =
+        (iterations(&outcome), iterations(&run(DRIFT, DRIFT_SEED)));
+    assert!(
+        without_correction > 3 * corrected,
+        "{without_correction} iterations against {corrected}"
+    );
 }
 
 #[test]
-fn memory_that_is_altered_is_found_and_mended_or_the_session_says_that_it_is_lost() {
-    let story = run(MEMORY, 1).trace;
-    let healed = [
+fn memory_corruption_is_repaired_or_reported() {
+    let trace = run(MEMORY, 1).trace;
+    let expected = [
         (Correction::Restart, Cause::Drift(DriftKind::Untracked)),
         (Correction::Repair, Cause::Drift(DriftKind::Corrupted)),
     ];
-    assert_eq!(corrections(&story, "resting"), healed);
-    let repaired = told(&story, "resting", |body| match body {
-        FrameBody::Correction(made) => Some(made.effect.repaired_rows),
+    assert_eq!(corrections(&trace, "resting"), expected);
+    let repaired = collect_frames(&trace, "resting", |body| match body {
+        FrameBody::Correction(correction) => Some(correction.effect.repaired_rows),
         _ => None,
     });
     assert_eq!(repaired, [0, 1]);
-    assert!(checks(&story, "resting").last().unwrap().verified, "{story}");
+    assert!(verifications(&trace, "resting").last().unwrap().verified, "{trace}");
     for session in ["lost", "solving"] {
-        assert_eq!(end_of(&story, session).1, EndReason::Corrupted, "{session}");
-        let errors = told(&story, session, |body| match body {
+        assert_eq!(session_end(&trace, session).1, EndReason::Corrupted, "{session}");
+        let errors = collect_frames(&trace, session, |body| match body {
             FrameBody::Error { problem } => Some(problem),
             _ => None,
         });
         assert_eq!(errors[0].kind, ProblemKind::Corrupted);
         assert!(errors[0].detail.contains("row 70"), "{errors:?}");
         // The live one had come to a solution before.
-        assert_eq!(solutions(&story, session), usize::from(session == "lost"), "{session}");
+        assert_eq!(solution_count(&trace, session), usize::from(session == "lost"), "{session}");
     }
-    assert_eq!(corrections(&story, "unmended"), []);
-    let is_found = checks(&story, "unmended").iter().any(|check| !check.verified);
-    assert!(is_found, "what is not mended is told all the same: {story}");
+    assert_eq!(corrections(&trace, "unmended"), []);
+    let is_detected = verifications(&trace, "unmended").iter().any(|check| !check.verified);
+    assert!(is_detected, "what is not mended is told all the same: {trace}");
 }
 
-const CHECKED: &str = "
+const PERIODIC_VERIFICATION: &str = "
 name: states that are checked as they come
 time_limit: 10 s
 node: { workers: 1 }
@@ -220,25 +225,28 @@ sessions:
 ";
 
 #[test]
-fn states_are_checked_as_they_come_and_found_true_or_not_there_yet() {
-    let outcome = run(CHECKED, 1);
+fn periodic_verification_is_cheap_and_has_no_false_alarms() {
+    let outcome = run(PERIODIC_VERIFICATION, 1);
     assert_eq!((outcome.clients_done, outcome.clients), (2, 2));
-    let live = checks(&outcome.trace, "live");
-    let took = |record: &Record| match record.event {
-        Event::QuantumDone { took, .. } => Some(took.as_secs_f64() * 1e3),
+    let live = verifications(&outcome.trace, "live");
+    let quantum_ms = |record: &Record| match record.event {
+        Event::QuantumDone { elapsed: quantum_ms, .. } => Some(quantum_ms.as_secs_f64() * 1e3),
         _ => None,
     };
-    let working: f64 = outcome.trace.events_of("live").filter_map(took).sum();
-    let checking: f64 = live.iter().map(|check| check.verification_time_ms).sum();
+    let work_ms: f64 = outcome.trace.events_of("live").filter_map(quantum_ms).sum();
+    let verification_ms: f64 = live.iter().map(|check| check.verification_time_ms).sum();
     // They may take 2 % of the work.
-    assert!(live.len() >= 20 && checking < 0.025 * working, "{checking} ms of {working} ms");
-    let drawn = live.iter().filter(|check| check.rows_probed < check.unknowns);
-    assert!(drawn.count() >= 3, "{live:#?}");
+    assert!(
+        live.len() >= 20 && verification_ms < 0.025 * work_ms,
+        "{verification_ms} ms of {work_ms} ms"
+    );
+    let sampled = live.iter().filter(|check| check.rows_probed < check.unknowns);
+    assert!(sampled.count() >= 3, "{live:#?}");
     for check in &live {
         assert!(check.verification_score > 0.999 || !check.verified, "{check:?}");
         assert!(!check.escalated, "a true state was suspected: {check:?}");
     }
-    let slow = checks(&outcome.trace, "slow");
+    let slow = verifications(&outcome.trace, "slow");
     let (last, before) = slow.split_last().unwrap();
     assert!(before.len() >= 2, "{slow:#?}");
     assert!(before.iter().all(|check| !check.verified), "{slow:#?}");
@@ -246,74 +254,73 @@ fn states_are_checked_as_they_come_and_found_true_or_not_there_yet() {
 }
 
 #[test]
-fn a_session_that_wants_no_checks_has_none() {
-    let unchecked = CHECKED
+fn zero_interval_disables_verification() {
+    let unverified = PERIODIC_VERIFICATION
         .replace("verification_interval: 50", "verification_interval: 0")
         .replace("verification_interval: 5", "verification_interval: 0");
-    let outcome = run(&unchecked, 1);
+    let outcome = run(&unverified, 1);
     assert_eq!((outcome.clients_done, outcome.clients), (2, 2));
     for session in ["live", "slow"] {
-        assert_eq!(checks(&outcome.trace, session).len(), 0, "{session}");
+        assert_eq!(verifications(&outcome.trace, session).len(), 0, "{session}");
     }
 }
 
 /// Why its stream ended, as the client of a session was told last of all.
-fn last_reason(story: &Story, session: &str) -> Option<EndReason> {
-    match &story.frames_of(session).last()?.1.body {
+fn last_end_reason(trace: &TraceLog, session: &str) -> Option<EndReason> {
+    match &trace.frames_of(session).last()?.1.body {
         FrameBody::End(end) => Some(end.reason),
         _ => None,
     }
 }
 
 #[test]
-fn a_slow_reader_is_conflated_and_still_gets_its_end() {
+fn slow_subscriber_gets_conflated_updates_and_end_frame() {
     let slow = CLIENT_LEAVES
         .replace("update_every: 500", "update_every: 1")
         .replace("disconnects_at: 6 ms", "pause: 300 ms");
-    let story = run(&slow, 1).trace;
+    let trace = run(&slow, 1).trace;
     let skipped = |body: &FrameBody| match body {
         FrameBody::IterationUpdate(update) => Some(update.skipped),
         _ => None,
     };
-    assert!(told(&story, "hasty", skipped).iter().any(|skipped| *skipped > 0), "{story}");
-    assert_eq!(last_reason(&story, "hasty"), Some(EndReason::Converged));
+    assert!(collect_frames(&trace, "hasty", skipped).iter().any(|skipped| *skipped > 0), "{trace}");
+    assert_eq!(last_end_reason(&trace, "hasty"), Some(EndReason::Converged));
 }
 
 #[test]
-fn a_listener_that_takes_nothing_is_given_up() {
+fn stalled_subscriber_is_disconnected() {
     let stalled = CLIENT_LEAVES
         .replace("workers: 1", "workers: 1\n  stall_timeout: 100 ms")
         .replace("update_every: 500", "update_every: 1")
         .replace("disconnects_at: 6 ms", "pause: 1 s");
     let outcome = run(&stalled, 1);
-    let is_given_up = |event: &Event| {
-        matches!(event, Event::SubscriberLeft { cause: SubscriberLeft::Stalled, .. })
-    };
-    first(&outcome.trace, "hasty", is_given_up);
+    let is_stalled =
+        |event: &Event| matches!(event, Event::SubscriberLeft { cause: LeaveReason::Stalled, .. });
+    first_event_time(&outcome.trace, "hasty", is_stalled);
     assert!(outcome.elapsed < Duration::from_secs(3));
 }
 
 #[test]
-fn a_silent_session_sends_heartbeats() {
+fn quiet_session_sends_heartbeats() {
     let silent = CLIENT_LEAVES
         .replace("workers: 1", "workers: 1\n  heartbeat_interval: 1 ms")
         .replace("update_every: 500", "update_every: 100000")
         .replace("disconnects_at: 6 ms", "disconnects_at: 9 ms");
-    let story = run(&silent, 1).trace;
+    let trace = run(&silent, 1).trace;
     let heartbeat = |body: &FrameBody| matches!(body, FrameBody::Heartbeat(_)).then_some(());
-    assert!(told(&story, "hasty", heartbeat).len() > 1, "{story}");
+    assert!(collect_frames(&trace, "hasty", heartbeat).len() > 1, "{trace}");
 }
 
 #[test]
-fn a_time_budget_ends_a_solve_with_its_state() {
+fn time_budget_ends_solve_with_a_solution() {
     let budget = CLIENT_LEAVES.replace("update_every: 500", "time_budget: 3 ms");
-    let story = run(&budget, 1).trace;
-    assert_eq!(last_reason(&story, "hasty"), Some(EndReason::TimeBudget));
-    assert_eq!(solutions(&story, "hasty"), 1);
+    let trace = run(&budget, 1).trace;
+    assert_eq!(last_end_reason(&trace, "hasty"), Some(EndReason::TimeBudget));
+    assert_eq!(solution_count(&trace, "hasty"), 1);
 }
 
 /// `count` sessions of one size, and one that is `larger` times as large, on two workers.
-fn crowd(count: usize, larger: Option<usize>) -> String {
+fn concurrent_scenario(count: usize, huge_side: Option<usize>) -> String {
     let mut text = "
 name: a crowd
 time_limit: 100 s
@@ -326,7 +333,7 @@ sessions:
              max_iterations: {limit}, update_every: 1000000 }}\n"
         );
     };
-    if let Some(side) = larger {
+    if let Some(side) = huge_side {
         add("huge", side, 60);
     }
     for number in 0..count {
@@ -336,19 +343,20 @@ sessions:
 }
 
 /// When each session with this prefix ended, ascending.
-fn ends(story: &Story, prefix: &str) -> Vec<Duration> {
-    let is_one = |line: &&Line| {
-        let is_end = matches!(line, Line::Event(Record { event: Event::SessionEnded { .. }, .. }));
-        is_end && story.session(line).is_some_and(|name| name.starts_with(prefix))
+fn end_times(trace: &TraceLog, prefix: &str) -> Vec<Duration> {
+    let is_match = |line: &&TraceEntry| {
+        let is_end =
+            matches!(line, TraceEntry::Event(Record { event: Event::SessionEnded { .. }, .. }));
+        is_end && trace.session(line).is_some_and(|name| name.starts_with(prefix))
     };
-    let ends = story.all().iter().filter(is_one);
-    ends.map(|line| line.at().since(Moment::default())).collect()
+    let end_times = trace.entries().iter().filter(is_match);
+    end_times.map(|line| line.at().since(Moment::default())).collect()
 }
 
 fn check_fairness(count: usize) {
-    let outcome = run(&crowd(count, None), 5);
+    let outcome = run(&concurrent_scenario(count, None), 5);
     assert_eq!(outcome.clients_done, count);
-    let ended = ends(&outcome.trace, "small");
+    let ended = end_times(&outcome.trace, "small");
     assert_eq!(ended.len(), count);
     // All ask for the same work and come at the same time: a fair node ends them together.
     let (first, last) = (ended[0], ended[count - 1]);
@@ -367,27 +375,33 @@ fn hundreds_of_sessions_progress_fairly() {
 
 #[test]
 fn one_huge_system_does_not_starve_small_ones() {
-    let alone = run(&crowd(8, None), 5);
-    let beside = run(&crowd(8, Some(900)), 5);
-    let last = |outcome: &WorldOutcome| *ends(&outcome.trace, "small").last().unwrap();
-    assert_eq!(ends(&beside.trace, "huge").len(), 1);
-    assert!(ends(&beside.trace, "huge")[0] > 4 * last(&beside), "the huge one is long at work");
-    let (beside, alone) = (last(&beside), last(&alone));
-    assert!(beside < alone.mul_f64(1.5), "{beside:?} against {alone:?}");
+    let alone = run(&concurrent_scenario(8, None), 5);
+    let with_huge = run(&concurrent_scenario(8, Some(900)), 5);
+    let last = |outcome: &RunOutcome| *end_times(&outcome.trace, "small").last().unwrap();
+    assert_eq!(end_times(&with_huge.trace, "huge").len(), 1);
+    assert!(
+        end_times(&with_huge.trace, "huge")[0] > 4 * last(&with_huge),
+        "the huge one is long at work"
+    );
+    let (with_huge, alone) = (last(&with_huge), last(&alone));
+    assert!(with_huge < alone.mul_f64(1.5), "{with_huge:?} against {alone:?}");
 }
 
 #[test]
-fn a_world_that_is_not_done_by_its_time_limit_says_so() {
-    let hurried = CLIENT_LEAVES.replace("time_limit: 2 s", "time_limit: 3 ms");
-    let outcome = run(&hurried, 1);
+fn run_reports_unserved_clients_at_time_limit() {
+    let short_limit = CLIENT_LEAVES.replace("time_limit: 2 s", "time_limit: 3 ms");
+    let outcome = run(&short_limit, 1);
     assert_eq!((outcome.clients_done, outcome.clients), (1, 2));
     let unserved = outcome.findings.violations.iter();
-    let unserved = unserved.filter(|found| found.invariant == Invariant::ClientsAreServed);
-    assert_eq!(unserved.map(|found| found.who.as_str()).collect::<Vec<_>>(), ["client/hasty"]);
+    let unserved = unserved.filter(|violation| violation.invariant == Invariant::ClientsAreServed);
+    assert_eq!(
+        unserved.map(|violation| violation.source.as_str()).collect::<Vec<_>>(),
+        ["client/hasty"]
+    );
 }
 
 #[test]
-fn a_time_budget_ends_a_system_of_long_steps_with_its_state() {
+fn time_budget_ends_long_step_solve_with_a_solution() {
     // One iteration touches 3.2 million entries, more than a short step may.
     let budget = "
 name: long steps
@@ -398,25 +412,25 @@ sessions:
     method: jacobi
     time_budget: 100 ms
 ";
-    let story = run(budget, 1).trace;
-    assert_eq!(last_reason(&story, "long"), Some(EndReason::TimeBudget));
-    assert_eq!(solutions(&story, "long"), 1);
+    let trace = run(budget, 1).trace;
+    assert_eq!(last_end_reason(&trace, "long"), Some(EndReason::TimeBudget));
+    assert_eq!(solution_count(&trace, "long"), 1);
 }
 
 fn is_opened(event: &Event) -> bool {
     matches!(event, Event::SessionOpened { .. })
 }
 
-fn is_back(event: &Event) -> bool {
+fn is_quantum_done(event: &Event) -> bool {
     matches!(event, Event::QuantumDone { .. })
 }
 
 fn is_expired(event: &Event) -> bool {
-    matches!(event, Event::SessionRemoved { cause: SessionRemoved::Expired, .. })
+    matches!(event, Event::SessionRemoved { cause: RemovalReason::Expired, .. })
 }
 
 #[test]
-fn a_session_whose_solve_is_out_is_kept_beyond_its_retention_until_it_is_back() {
+fn ended_session_is_retained_until_its_quantum_completes() {
     // The ordering of the large system takes a minute; its client leaves after a second.
     let text = "
 name: a long set-up that nobody waits for
@@ -436,17 +450,25 @@ sessions:
     method: cg
     client: { opens_at: 100 s }
 ";
-    let story = run(text, 1).trace;
-    let (ended, reason) = end_of(&story, "hasty");
+    let trace = run(text, 1).trace;
+    let (ended, reason) = session_end(&trace, "hasty");
     assert_eq!(reason, EndReason::SubscriberDisconnected);
-    assert!(ended < first(&story, "brief", is_opened), "{story}");
-    assert!(first(&story, "brief", is_expired) < first(&story, "hasty", is_back), "{story}");
-    assert!(first(&story, "hasty", is_back) < first(&story, "hasty", is_expired), "{story}");
+    assert!(ended < first_event_time(&trace, "brief", is_opened), "{trace}");
+    assert!(
+        first_event_time(&trace, "brief", is_expired)
+            < first_event_time(&trace, "hasty", is_quantum_done),
+        "{trace}"
+    );
+    assert!(
+        first_event_time(&trace, "hasty", is_quantum_done)
+            < first_event_time(&trace, "hasty", is_expired),
+        "{trace}"
+    );
 }
 
 /// Two factorisations of one size on a node that holds one of them; the first client leaves when its
 /// own is under way.
-fn two_factorisations(leaves: &str) -> String {
+fn two_factorizations(first_client: &str) -> String {
     format!(
         "
 name: two factorisations
@@ -456,7 +478,7 @@ sessions:
   - name: first
     system: {{ kind: poisson_2d, side: 120 }}
     method: direct
-    client: {{ {leaves} }}
+    client: {{ {first_client} }}
   - name: second
     system: {{ kind: poisson_2d, side: 120 }}
     method: direct
@@ -466,21 +488,26 @@ sessions:
 }
 
 #[test]
-fn growth_waits_for_memory_that_is_about_to_come_back_and_for_nothing_else() {
-    let stays = run(&two_factorisations("opens_at: 0 s"), 1).trace;
-    assert_eq!(end_of(&stays, "second").1, EndReason::MemoryBudget);
-    let leaves = run(&two_factorisations("disconnects_at: 3500 ms"), 1).trace;
+fn growth_waits_only_for_memory_about_to_be_released() {
+    let connected = run(&two_factorizations("opens_at: 0 s"), 1).trace;
+    assert_eq!(session_end(&connected, "second").1, EndReason::MemoryBudget);
+    let disconnected = run(&two_factorizations("disconnects_at: 3500 ms"), 1).trace;
     // The second asks for its memory while the first still holds its own, and gets it.
-    let asks = first(&leaves, "second", |event| matches!(event, Event::Prepared { .. }));
-    let (left, reason) = end_of(&leaves, "first");
+    let requested_at =
+        first_event_time(&disconnected, "second", |event| matches!(event, Event::Prepared { .. }));
+    let (disconnected_at, reason) = session_end(&disconnected, "first");
     assert_eq!(reason, EndReason::SubscriberDisconnected);
-    let returned = leaves.events_of("first").filter(|record| is_back(&record.event)).last();
-    assert!(left < asks && asks < returned.unwrap().at, "{leaves}");
-    assert_eq!(end_of(&leaves, "second").1, EndReason::Converged);
+    let last_quantum =
+        disconnected.events_of("first").filter(|record| is_quantum_done(&record.event)).last();
+    assert!(
+        disconnected_at < requested_at && requested_at < last_quantum.unwrap().at,
+        "{disconnected}"
+    );
+    assert_eq!(session_end(&disconnected, "second").1, EndReason::Converged);
 }
 
 /// A live session whose witness, plan and factor are made while its client changes costs.
-const STORM: &str = "
+const UPDATES_DURING_SETUP: &str = "
 name: costs change while a session sets up
 time_limit: 10 s
 node: { workers: 1 }
@@ -492,7 +519,7 @@ sessions:
 ";
 
 /// The version of its system that a state or a signal says is solved.
-fn solved(frame: &Frame) -> Option<SystemVersion> {
+fn settled_version(frame: &Frame) -> Option<SystemVersion> {
     match &frame.body {
         FrameBody::IterationUpdate(update) => update.live?.settled.map(|settled| settled.version),
         FrameBody::ConvergenceSignal(signal) if signal.converged => signal.settled_version,
@@ -501,34 +528,34 @@ fn solved(frame: &Frame) -> Option<SystemVersion> {
 }
 
 #[test]
-fn changes_that_come_during_a_set_up_are_announced_before_it_is_back() {
-    let story = run(STORM, 1).trace;
-    let (mut latencies, mut set_ups, mut begun) = (vec![], vec![], None);
-    for Record { at, event, .. } in story.events_of("grid") {
+fn updates_during_setup_are_published_before_it_completes() {
+    let trace = run(UPDATES_DURING_SETUP, 1).trace;
+    let (mut latencies, mut setup_times, mut started_at) = (vec![], vec![], None);
+    for Record { at, event, .. } in trace.events_of("grid") {
         match event {
-            Event::SetupStarted { .. } => begun = Some(*at),
+            Event::SetupStarted { .. } => started_at = Some(*at),
             Event::SetupDone { .. } => {
-                set_ups.push(at.since(begun.take().expect("it was started")));
+                setup_times.push(at.since(started_at.take().expect("it was started")));
             }
-            Event::CostsAccepted { system_version, .. } if begun.is_some() => {
-                let is_told =
-                    |(_, frame): &(Moment, &Frame)| solved(frame) >= Some(*system_version);
-                let told = story.frames_of("grid").find(is_told);
-                latencies.push(told.expect("every change is worked in").0.since(*at));
+            Event::CostsAccepted { system_version, .. } if started_at.is_some() => {
+                let is_published =
+                    |(_, frame): &(Moment, &Frame)| settled_version(frame) >= Some(*system_version);
+                let published = trace.frames_of("grid").find(is_published);
+                latencies.push(published.expect("every change is worked in").0.since(*at));
             }
             _ => {}
         }
     }
     latencies.sort();
-    let longest = set_ups.iter().max().copied().unwrap_or_default();
-    assert!(set_ups.len() >= 2 && latencies.len() >= 10, "{set_ups:?}, {latencies:?}");
+    let longest = setup_times.iter().max().copied().unwrap_or_default();
+    assert!(setup_times.len() >= 2 && latencies.len() >= 10, "{setup_times:?}, {latencies:?}");
     let p99 = latencies[latencies.len() * 99 / 100];
-    assert!(p99 < longest.mul_f64(0.3), "{p99:?} beside set-ups of {set_ups:?}");
+    assert!(p99 < longest.mul_f64(0.3), "{p99:?} beside set-ups of {setup_times:?}");
     assert!(p99 < Duration::from_millis(2), "{p99:?}");
 }
 
 #[test]
-fn a_session_that_ends_while_its_set_up_is_out_gives_its_memory_back_when_that_is_home() {
+fn ended_session_is_retained_until_its_setup_completes() {
     // The set-up takes from about the 15th to the 27th second; the client leaves soon after it has begun.
     let text = "
 name: a set-up that outlives its session
@@ -545,20 +572,20 @@ sessions:
     method: cg
     client: { opens_at: 60 s }
 ";
-    let story = run(text, 1).trace;
-    let is_started = |event: &Event| {
-        matches!(event, Event::SetupStarted { engine: EngineName::FactorUpdate, .. })
+    let trace = run(text, 1).trace;
+    let is_setup_started = |event: &Event| {
+        matches!(event, Event::SetupStarted { strategy: Strategy::FactorUpdate, .. })
     };
-    let is_done =
-        |event: &Event| matches!(event, Event::SetupDone { engine: EngineName::FactorUpdate, .. });
-    let (ended, reason) = end_of(&story, "hasty");
+    let is_setup_done =
+        |event: &Event| matches!(event, Event::SetupDone { strategy: Strategy::FactorUpdate, .. });
+    let (ended, reason) = session_end(&trace, "hasty");
     assert_eq!(reason, EndReason::SubscriberDisconnected);
-    assert!(first(&story, "hasty", is_started) < ended, "{story}");
+    assert!(first_event_time(&trace, "hasty", is_setup_started) < ended, "{trace}");
     // A sweep passes it over meanwhile, although its retention is over.
-    let done = first(&story, "hasty", is_done);
-    assert!(done.since(ended) > Duration::from_secs(5), "{story}");
-    assert!(done < first(&story, "hasty", is_expired), "{story}");
-    let started = story.events_of("hasty").filter(|record| is_started(&record.event));
+    let done = first_event_time(&trace, "hasty", is_setup_done);
+    assert!(done.since(ended) > Duration::from_secs(5), "{trace}");
+    assert!(done < first_event_time(&trace, "hasty", is_expired), "{trace}");
+    let started = trace.events_of("hasty").filter(|record| is_setup_started(&record.event));
     assert_eq!(started.count(), 1);
 }
 
@@ -575,68 +602,74 @@ fn weir_simulate(scenario: &std::path::Path, seed: &str) -> (Option<i32>, String
 }
 
 #[test]
-fn the_command_replays_a_scenario_to_the_byte() {
+fn simulate_command_reproduces_trace_exactly() {
     let shipped = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-    let (code, trace, summary) = weir_simulate(&shipped.join("client_leaves.yaml"), "1");
+    let (code, trace, summary) = weir_simulate(&shipped.join("client_disconnect.yaml"), "1");
     assert_eq!(code, Some(0), "{summary}");
     assert!(summary.contains("all 2 clients came to their end"), "{summary}");
     assert_eq!(trace, *run(CLIENT_LEAVES, 1).trace);
 }
 
 #[test]
-fn the_command_says_where_a_scenario_is_wrong() {
-    let folder = tempfile::tempdir().unwrap();
-    let wrong = folder.path().join("wrong.yaml");
-    std::fs::write(&wrong, CLIENT_LEAVES.replace("side: 12", "sides: 12")).unwrap();
-    let (code, trace, error) = weir_simulate(&wrong, "1");
+fn simulate_command_locates_scenario_errors() {
+    let directory = tempfile::tempdir().unwrap();
+    let invalid = directory.path().join("wrong.yaml");
+    std::fs::write(&invalid, CLIENT_LEAVES.replace("side: 12", "sides: 12")).unwrap();
+    let (code, trace, error) = weir_simulate(&invalid, "1");
     assert_eq!((code, trace.as_str()), (Some(2), ""));
     assert!(error.contains("wrong.yaml") && error.contains("sides"), "{error}");
-    let (code, _, error) = weir_simulate(&folder.path().join("absent.yaml"), "1");
+    let (code, _, error) = weir_simulate(&directory.path().join("absent.yaml"), "1");
     assert_eq!(code, Some(2));
     assert!(error.contains("absent.yaml"), "{error}");
 }
 
 #[test]
-fn a_session_that_is_alone_keeps_its_worker() {
-    let story = run(&CONSTANT_STORM.replace("workers: 1", "workers: 2"), 1).trace;
+fn single_session_stays_on_one_worker() {
+    let trace = run(&CONSTANT_STORM.replace("workers: 1", "workers: 2"), 1).trace;
     let worker = |record: &Record| match record.event {
         Event::QuantumStarted { worker, .. } => Some(worker),
         _ => None,
     };
-    let workers: Vec<_> = story.events_of("grid").filter_map(worker).collect();
+    let workers: Vec<_> = trace.events_of("grid").filter_map(worker).collect();
     assert!(workers.len() > 100 && workers.iter().all(|worker| *worker == workers[0]));
 }
 
 #[test]
-fn a_storm_in_which_nothing_is_ever_settled_shows_states_solved_for_versions_before() {
+fn constant_storm_reports_earlier_versions_as_settled() {
     let outcome = run(CONSTANT_STORM, 1);
     assert_eq!(outcome.clients_done, 1);
-    let (mut of_states, mut of_signals) = (vec![], vec![]);
+    let (mut state_versions, mut signal_versions) = (vec![], vec![]);
     for (_, frame) in outcome.trace.frames_of("grid") {
         let versions = match &frame.body {
-            FrameBody::IterationUpdate(_) => &mut of_states,
-            FrameBody::ConvergenceSignal(_) => &mut of_signals,
+            FrameBody::IterationUpdate(_) => &mut state_versions,
+            FrameBody::ConvergenceSignal(_) => &mut signal_versions,
             _ => continue,
         };
         // The storm is over with the last of its 400 changes.
         if (1..400).contains(&frame.system_version.0) {
-            let solved = solved(frame).expect("a version is solved");
-            assert!(solved < frame.system_version, "the present version is solved: {frame:?}");
-            versions.push(solved.0);
+            let settled = settled_version(frame).expect("a version is solved");
+            assert!(settled < frame.system_version, "the present version is solved: {frame:?}");
+            versions.push(settled.0);
         }
     }
-    assert!(of_states.is_sorted() && of_signals.is_sorted_by(|a, b| a < b), "{of_signals:?}");
-    assert!(of_signals.len() >= 20 && of_signals[of_signals.len() - 1] > 350, "{of_signals:?}");
+    assert!(
+        state_versions.is_sorted() && signal_versions.is_sorted_by(|a, b| a < b),
+        "{signal_versions:?}"
+    );
+    assert!(
+        signal_versions.len() >= 20 && signal_versions[signal_versions.len() - 1] > 350,
+        "{signal_versions:?}"
+    );
 }
 
 /// What befell the nodes and the sessions of a world, and what clients did about it, in order. Nothing in it
 /// depends on how fast or how exact the numerics are.
-fn outline(story: &Story) -> String {
-    let tell = |line: &Line| {
-        let session = story.session(line).unwrap_or_default();
-        let (who, what) = match line {
-            Line::Event(Record { node, event, .. }) => {
-                let what = match event {
+fn outline(trace: &TraceLog) -> String {
+    let format_line = |line: &TraceEntry| {
+        let session = trace.session(line).unwrap_or_default();
+        let (source, message) = match line {
+            TraceEntry::Event(Record { node, event, .. }) => {
+                let message = match event {
                     Event::QuantumFailed { .. } => format!("a worker fails with {session}"),
                     Event::DurabilityLost { .. } => format!("no longer keeps {session}"),
                     Event::RestoreFailed { .. } => format!("cannot restore {session}"),
@@ -646,71 +679,73 @@ fn outline(story: &Story) -> String {
                     }
                     _ => return None,
                 };
-                (node.to_string(), what)
+                (node.to_string(), message)
             }
-            Line::Frame { who, frame, .. } => match &frame.body {
+            TraceEntry::Frame { source, frame, .. } => match &frame.body {
                 FrameBody::Durability(changed) if changed.durable => {
-                    (who.clone(), "is told that changes are kept again".to_owned())
+                    (source.clone(), "is told that changes are kept again".to_owned())
                 }
                 FrameBody::Durability(_) => {
-                    (who.clone(), "is told that changes are not kept".to_owned())
+                    (source.clone(), "is told that changes are not kept".to_owned())
                 }
                 _ => return None,
             },
             // When an update is answered is a matter of microseconds.
-            Line::Note { who, .. } if who.ends_with("/costs") => return None,
-            Line::Note { who, what, .. } => (who.clone(), what.clone()),
+            TraceEntry::Note { source, .. } if source.ends_with("/costs") => return None,
+            TraceEntry::Note { source, message, .. } => (source.clone(), message.clone()),
         };
-        Some(format!("{who:<15} {what}\n"))
+        Some(format!("{source:<15} {message}\n"))
     };
-    story.all().iter().filter_map(tell).collect()
+    trace.entries().iter().filter_map(format_line).collect()
 }
 
 #[test]
-fn what_befalls_a_node_is_overcome_in_this_order() {
-    for name in ["crash", "cut_off", "damaged_record", "store_outage"] {
+fn fault_recovery_order_matches_snapshot() {
+    for name in ["crash", "node_isolated", "corrupted_record", "store_outage"] {
         let text = std::fs::read_to_string(format!("{SCENARIOS}/{name}.yaml")).unwrap();
         let mut scenario = Scenario::from_yaml(&text).unwrap();
         let mut outline_at = |picoseconds_per_nonzero| {
             scenario.node.picoseconds_per_nonzero = picoseconds_per_nonzero;
-            outline(&world::run(&scenario, 1).unwrap().trace)
+            outline(&runner::run(&scenario, 1).unwrap().trace)
         };
-        let told = outline_at(1_500);
+        let baseline = outline_at(1_500);
         // A snapshot is not to change with the price of work.
-        for price in [1_000, 1_450, 1_550, 2_500] {
-            assert_eq!(outline_at(price), told, "{name} at {price} ps an entry");
+        for cost in [1_000, 1_450, 1_550, 2_500] {
+            assert_eq!(outline_at(cost), baseline, "{name} at {cost} ps an entry");
         }
-        insta::assert_snapshot!(name, told);
+        insta::assert_snapshot!(name, baseline);
     }
 }
 
 #[test]
-fn every_shipped_scenario_is_sound_and_repeats() {
+fn shipped_scenarios_pass_and_are_deterministic() {
     let files = std::fs::read_dir(SCENARIOS).unwrap().map(|file| file.unwrap().path());
-    let mut files: Vec<_> =
-        files.filter(|path| path.extension().is_some_and(|end| end == "yaml")).collect();
+    let mut files: Vec<_> = files
+        .filter(|path| path.extension().is_some_and(|extension| extension == "yaml"))
+        .collect();
     files.sort();
     assert!(files.len() >= 15, "{files:?}");
     for path in files {
         let text = std::fs::read_to_string(&path).unwrap();
         let stem = path.file_stem().unwrap().to_str().unwrap();
         let seed = if stem == "drift" { DRIFT_SEED } else { 1 };
-        let outcome = run(&text, seed).and_again(&run(&text, seed));
+        let outcome = run(&text, seed).check_determinism(&run(&text, seed));
         assert_eq!(outcome.findings.violations, [], "{stem}");
     }
 }
 
 #[test]
-fn what_is_expected_is_looked_for() {
+fn unmet_expectation_is_a_violation() {
     let text = HEARTBEATS.replace("at: 60 s, kind: store_down", "at: 90 s, kind: store_down");
-    let violated = run(&text, 1).findings.violations.into_iter().map(|found| found.invariant);
+    let violated =
+        run(&text, 1).findings.violations.into_iter().map(|violation| violation.invariant);
     assert_eq!(violated.collect::<BTreeSet<_>>(), [Invariant::ExpectationsAreMet].into());
 }
 
 #[test]
-fn changes_come_in_bursts() {
-    let story = run(HOSTILE_COSTS, 1).trace;
-    let accepted = story
+fn updates_arrive_in_bursts() {
+    let trace = run(HOSTILE_COSTS, 1).trace;
+    let accepted = trace
         .events_of("grid")
         .filter(|record| matches!(record.event, Event::CostsAccepted { .. }));
     let times: Vec<Moment> = accepted.map(|record| record.at).collect();
@@ -725,7 +760,7 @@ fn is_restored(event: &Event) -> bool {
 }
 
 /// The first change comes while the first solve is under way, so that it never ends as one.
-const CHANGED_EARLY: &str = "
+const UPDATE_BEFORE_FIRST_SOLVE: &str = "
 name: a worker fails on a session that was changed before it was solved
 time_limit: 60 s
 node: { store: { latency: 500us } }
@@ -740,17 +775,18 @@ faults:
 ";
 
 #[test]
-fn a_session_that_was_changed_before_it_was_solved_outlives_its_worker() {
-    let outcome = run(CHANGED_EARLY, 1);
-    let failed =
-        first(&outcome.trace, "early", |event| matches!(event, Event::QuantumFailed { .. }));
-    assert!(failed < first(&outcome.trace, "early", is_restored), "{}", outcome.trace);
+fn session_updated_before_first_solve_survives_worker_panic() {
+    let outcome = run(UPDATE_BEFORE_FIRST_SOLVE, 1);
+    let failed = first_event_time(&outcome.trace, "early", |event| {
+        matches!(event, Event::QuantumFailed { .. })
+    });
+    assert!(failed < first_event_time(&outcome.trace, "early", is_restored), "{}", outcome.trace);
     assert_eq!(outcome.findings.violations, []);
 }
 
 /// The last fault is over at once, the one before it lasts on: an answer that is lost must not be the only thing
 /// that is, or a client would miss frames on a connection that holds.
-const OVERLAPPING: &str = "
+const OVERLAPPING_PARTITIONS: &str = "
 name: one partition within another
 time_limit: 1 s
 node: { store: { durability: interval, latency: 500us } }
@@ -767,27 +803,27 @@ faults:
 ";
 
 #[test]
-fn a_short_fault_does_not_end_a_longer_one() {
+fn short_fault_does_not_end_overlapping_longer_one() {
     for seed in 1..=20 {
-        assert_eq!(run(OVERLAPPING, seed).findings.violations, [], "seed {seed}");
+        assert_eq!(run(OVERLAPPING_PARTITIONS, seed).findings.violations, [], "seed {seed}");
     }
 }
 
 #[test]
-fn whatever_befalls_a_node_what_must_hold_does() {
+fn node_invariants_hold_under_random_faults() {
     let scenario = Scenario::from_yaml(MIXED_FAULTS).unwrap();
-    let mut struck = BTreeSet::new();
+    let mut injected = BTreeSet::new();
     for seed in 1..=sample_or_full(60, 200) {
-        let outcome = world::run(&scenario, seed).unwrap();
+        let outcome = runner::run(&scenario, seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         assert_eq!(outcome.clients_done, outcome.clients, "seed {seed}");
-        struck.extend(outcome.faults.into_keys());
+        injected.extend(outcome.faults.into_keys());
     }
-    assert_eq!(struck, scenario.fault_kinds(), "what never strikes is not judged");
+    assert_eq!(injected, scenario.fault_kinds(), "what never strikes is not judged");
 }
 
 /// The solve takes 2 ms; the node is stopped in its middle.
-const STOPPED: &str = "
+const RESTART_DURING_SOLVE: &str = "
 name: stopped while it solves
 time_limit: 10 s
 node: { workers: 1, picoseconds_per_nonzero: 100000, store: {} }
@@ -801,46 +837,46 @@ faults:
 ";
 
 #[test]
-fn a_live_session_that_is_stopped_while_it_solves_goes_on() {
-    let outcome = run(STOPPED, 1);
-    assert_eq!(end_of(&outcome.trace, "grid").1, EndReason::Draining);
+fn live_session_survives_restart_during_solve() {
+    let outcome = run(RESTART_DURING_SOLVE, 1);
+    assert_eq!(session_end(&outcome.trace, "grid").1, EndReason::Draining);
     let restored = outcome.trace.events_of("grid").filter(|record| is_restored(&record.event));
     assert_eq!(restored.count(), 1, "{}", outcome.trace);
     assert_eq!((outcome.clients_done, outcome.findings.violations), (1, vec![]));
 }
 
 #[test]
-fn the_command_judges_many_worlds_and_says_which_to_replay() {
-    let folder = tempfile::tempdir().unwrap();
+fn simulate_command_sweeps_seeds_and_reports_failures() {
+    let directory = tempfile::tempdir().unwrap();
     let sweep = |text: &str, seeds: &str| {
-        let file = folder.path().join("scenario.yaml");
+        let file = directory.path().join("scenario.yaml");
         std::fs::write(&file, text).unwrap();
         let run = std::process::Command::new(env!("CARGO_BIN_EXE_weir"))
             .arg("simulate")
             .arg(&file)
             .args(["--seeds", seeds])
-            .current_dir(folder.path())
+            .current_dir(directory.path())
             .output()
             .unwrap();
         (run.status.code(), String::from_utf8(run.stdout).unwrap())
     };
-    let (code, told) = sweep(CRASH, "1..4");
-    assert_eq!(code, Some(0), "{told}");
-    assert!(told.contains("4 worlds") && told.contains("updates-count-once"), "{told}");
-    let crashes = told.lines().find(|line| line.trim().starts_with("crash")).unwrap();
-    assert_eq!(crashes.split_whitespace().nth(1), Some("8"), "{told}");
+    let (code, stdout) = sweep(CRASH, "1..4");
+    assert_eq!(code, Some(0), "{stdout}");
+    assert!(stdout.contains("4 worlds") && stdout.contains("updates-apply-once"), "{stdout}");
+    let crashes = stdout.lines().find(|line| line.trim().starts_with("crash")).unwrap();
+    assert_eq!(crashes.split_whitespace().nth(1), Some("8"), "{stdout}");
     // Its client does not come back.
-    let (code, told) = sweep(&CRASH.replace("client: { reconnects_after: 3 ms }", ""), "1..2");
-    assert_eq!(code, Some(1), "{told}");
-    assert!(told.contains("--seed 2"), "{told}");
+    let (code, stdout) = sweep(&CRASH.replace("client: { reconnects_after: 3 ms }", ""), "1..2");
+    assert_eq!(code, Some(1), "{stdout}");
+    assert!(stdout.contains("--seed 2"), "{stdout}");
     // Nothing is left to strike when the last client is done.
-    let (code, told) = sweep(&CRASH.replace("at: 55 ms", "at: 15 s"), "1..1");
-    assert_eq!(code, Some(1), "{told}");
-    assert!(told.contains("never struck: restart"), "{told}");
+    let (code, stdout) = sweep(&CRASH.replace("at: 55 ms", "at: 15 s"), "1..1");
+    assert_eq!(code, Some(1), "{stdout}");
+    assert!(stdout.contains("never struck: restart"), "{stdout}");
 }
 
 #[test]
-fn the_grammar_that_editors_get_fits_every_shipped_scenario() {
+fn shipped_scenarios_match_json_schema() {
     let schema: serde_json::Value = serde_json::from_str(&Scenario::schema()).unwrap();
     let validator = jsonschema::validator_for(&schema).unwrap();
     let check = |text: &str| {
@@ -848,14 +884,14 @@ fn the_grammar_that_editors_get_fits_every_shipped_scenario() {
         validator.iter_errors(&scenario).map(|error| error.to_string()).collect::<Vec<_>>()
     };
     for file in std::fs::read_dir(SCENARIOS).unwrap().map(|file| file.unwrap().path()) {
-        if file.extension().is_some_and(|end| end == "yaml") {
+        if file.extension().is_some_and(|extension| extension == "yaml") {
             let text = std::fs::read_to_string(&file).unwrap();
             assert_eq!(check(&text), [""; 0], "{}", file.display());
         }
     }
-    for wrong in ["time_limit: 20 s", "kind: crash", "side: 9"] {
-        let text = CRASH.replacen(wrong, "nothing: 1", 1);
-        assert!(!check(&text).is_empty(), "{wrong}");
+    for line in ["time_limit: 20 s", "kind: crash", "side: 9"] {
+        let text = CRASH.replacen(line, "nothing: 1", 1);
+        assert!(!check(&text).is_empty(), "{line}");
     }
 }
 
@@ -867,27 +903,27 @@ fn weir(arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_world_is_shown_in_part_and_as_a_page() {
+fn run_renders_as_filtered_trace_and_html_report() {
     let crash = format!("{SCENARIOS}/crash.yaml");
-    let (code, told) = weir(&["replay", &crash, "--source", "fault", "--to", "30 ms"]);
-    let faults: Vec<&str> = told.lines().collect();
-    assert_eq!((code, faults.len()), (Some(0), 2), "{told}");
-    assert!(faults[1].contains("20.000 ms") && faults[1].contains("crash for 30 ms"), "{told}");
-    let (_, told) = weir(&["replay", &crash, "--source", "grid", "--kind", "restored"]);
+    let (code, stdout) = weir(&["replay", &crash, "--source", "fault", "--to", "30 ms"]);
+    let faults: Vec<&str> = stdout.lines().collect();
+    assert_eq!((code, faults.len()), (Some(0), 2), "{stdout}");
+    assert!(faults[1].contains("20.000 ms") && faults[1].contains("crash for 30 ms"), "{stdout}");
+    let (_, stdout) = weir(&["replay", &crash, "--source", "grid", "--kind", "restored"]);
     assert!(
-        told.lines().count() >= 3 && told.lines().all(|line| line.contains("restored")),
-        "{told}"
+        stdout.lines().count() >= 3 && stdout.lines().all(|line| line.contains("restored")),
+        "{stdout}"
     );
 
-    let folder = tempfile::tempdir().unwrap();
-    let page = folder.path().join("crash.html");
+    let directory = tempfile::tempdir().unwrap();
+    let page = directory.path().join("crash.html");
     let (code, _) = weir(&["simulate", &crash, "--report", page.to_str().unwrap()]);
     assert_eq!(code, Some(0));
     let text = std::fs::read_to_string(page).unwrap();
-    let world = text.split("const world = ").nth(1).unwrap().split(";\n").next().unwrap();
-    let world: serde_json::Value = serde_json::from_str(world).unwrap();
-    assert_eq!(world["told"]["latencies"][0]["operation"], "initial connection");
-    let waited = world["told"]["latencies"][1]["percentiles"][3][1].as_f64().unwrap();
+    let report = text.split("const report = ").nth(1).unwrap().split(";\n").next().unwrap();
+    let report: serde_json::Value = serde_json::from_str(report).unwrap();
+    assert_eq!(report["data"]["latencies"][0]["operation"], "initial connection");
+    let waited = report["data"]["latencies"][1]["percentiles"][3][1].as_f64().unwrap();
     assert!((40.0..500.0).contains(&waited), "a message takes 50 to 200 µs: {waited}");
     assert!(!text.contains("http://") && !text.contains("https://"), "it needs no network");
 }

@@ -15,19 +15,19 @@ use weir::policy::access::Tenant;
 use weir::policy::roster::{Roster, RosterChange};
 use weir::protocol::record::UpdateRecord;
 use weir::runtime::storage::folder::FolderStorage;
-use weir::runtime::storage::redis::{Member, RedisStorage};
+use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
 use weir::runtime::storage::{
-    KeptSession, NodeAddress, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
+    AcquireOutcome, NodeAddress, Storage, StorageError, StorageWrite, StoredSession, WriteFailures,
 };
 use weir_solver::{Change, Update};
 
-use crate::support::Draws;
+use crate::support::TestRng;
 
 /// A Redis of the test's own, which writes its log at every change.
 pub struct Redis {
     server: Option<Child>,
     port: u16,
-    folder: TempDir,
+    directory: TempDir,
     certificates: Option<Certificates>,
     settings: Vec<String>,
 }
@@ -54,36 +54,37 @@ impl Redis {
     }
 
     /// One of a cluster, which is not joined yet.
-    fn of_cluster() -> Self {
+    fn cluster_node() -> Self {
         let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let settings = ["--cluster-enabled", "yes", "--cluster-port", &bus.to_string()];
         Self::new(false, settings.map(str::to_owned).to_vec())
     }
 
-    fn replica_of(&self) -> Self {
+    fn start_replica(&self) -> Self {
         let settings = ["--replicaof", "127.0.0.1", &self.port.to_string()];
         Self::new(false, settings.map(str::to_owned).to_vec())
     }
 
     /// What it answers to a command.
-    pub fn ask(&self, words: &[&str]) -> String {
+    pub fn command(&self, arguments: &[&str]) -> String {
         let port = self.port.to_string();
-        let asked = Command::new("redis-cli").args(["-p", &port]).args(words).output().unwrap();
-        assert!(asked.status.success());
-        String::from_utf8(asked.stdout).unwrap()
+        let output =
+            Command::new("redis-cli").args(["-p", &port]).args(arguments).output().unwrap();
+        assert!(output.status.success());
+        String::from_utf8(output.stdout).unwrap()
     }
 
     pub fn signal(&self, name: &str) {
-        let id = self.server.as_ref().unwrap().id().to_string();
-        assert!(Command::new("kill").args([name, &id]).status().unwrap().success());
+        let pid = self.server.as_ref().unwrap().id().to_string();
+        assert!(Command::new("kill").args([name, &pid]).status().unwrap().success());
     }
 
     fn new(with_tls: bool, settings: Vec<String>) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let certificates = with_tls.then(|| Certificates::make(folder.path()));
-        let mut redis = Self { server: None, port, folder, certificates, settings };
-        redis.go_on();
+        let certificates = with_tls.then(|| Certificates::generate(directory.path()));
+        let mut redis = Self { server: None, port, directory, certificates, settings };
+        redis.restart();
         redis
     }
 
@@ -93,10 +94,10 @@ impl Redis {
     }
 
     /// Starts again, with what it had.
-    pub fn go_on(&mut self) {
+    pub fn restart(&mut self) {
         let port = self.port.to_string();
         let mut command = Command::new("redis-server");
-        command.current_dir(self.folder.path()).stdout(Stdio::null());
+        command.current_dir(self.directory.path()).stdout(Stdio::null());
         command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes"]);
         command.args(["--appendfsync", "always", "--repl-diskless-sync-delay", "0"]);
         command.args(&self.settings);
@@ -110,8 +111,8 @@ impl Redis {
         };
         self.server = Some(command.spawn().expect("redis-server is installed"));
         while !self.is_ready() {
-            let ended = self.server.as_mut().unwrap().try_wait().unwrap();
-            assert!(ended.is_none(), "redis-server has ended: {ended:?}");
+            let exit_status = self.server.as_mut().unwrap().try_wait().unwrap();
+            assert!(exit_status.is_none(), "redis-server has ended: {exit_status:?}");
         }
     }
 
@@ -121,14 +122,14 @@ impl Redis {
         if self.certificates.is_some() {
             return true;
         }
-        let mut answer = [0; 5];
-        let answered = socket.write_all(b"PING\r\n").and_then(|()| socket.read_exact(&mut answer));
-        answered.is_ok() && matches!(&answer, b"+PONG" | b"-NOAU")
+        let mut reply = [0; 5];
+        let result = socket.write_all(b"PING\r\n").and_then(|()| socket.read_exact(&mut reply));
+        result.is_ok() && matches!(&reply, b"+PONG" | b"-NOAU")
     }
 
     /// Loses its data, while it does not run.
-    pub fn forget(&self) {
-        std::fs::remove_dir_all(self.folder.path().join("appendonlydir")).unwrap();
+    pub fn wipe_data(&self) {
+        std::fs::remove_dir_all(self.directory.path().join("appendonlydir")).unwrap();
     }
 
     pub fn kill(&mut self) {
@@ -148,124 +149,129 @@ impl Drop for Redis {
 }
 
 impl Certificates {
-    fn make(folder: &Path) -> Self {
+    fn generate(directory: &Path) -> Self {
         let [authority, authority_key, certificate, key, request] =
-            ["ca.pem", "ca.key", "own.pem", "own.key", "own.csr"].map(|name| folder.join(name));
-        let extensions = folder.join("extensions");
+            ["ca.pem", "ca.key", "own.pem", "own.key", "own.csr"].map(|name| directory.join(name));
+        let extensions = directory.join("extensions");
         std::fs::write(&extensions, "subjectAltName=IP:127.0.0.1\n").unwrap();
         let openssl = |arguments: &[&std::ffi::OsStr]| {
             let output =
                 Command::new("openssl").args(arguments).output().expect("openssl is there");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         };
-        let words = |text: &'static str| text.split(' ').map(std::ffi::OsStr::new);
-        let made: Vec<_> = words("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=ca -keyout")
+        let split_arguments = |text: &'static str| text.split(' ').map(std::ffi::OsStr::new);
+        let ca_arguments: Vec<_> = split_arguments("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=ca -keyout")
             .chain([authority_key.as_os_str(), "-out".as_ref(), authority.as_os_str()])
             .collect();
-        openssl(&made);
-        let asked: Vec<_> =
-            words("req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=redis -keyout")
-                .chain([key.as_os_str(), "-out".as_ref(), request.as_os_str()])
-                .collect();
-        openssl(&asked);
-        let signed: Vec<_> = words("x509 -req -days 2 -CAcreateserial -in")
+        openssl(&ca_arguments);
+        let csr_arguments: Vec<_> = split_arguments(
+            "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=redis -keyout",
+        )
+        .chain([key.as_os_str(), "-out".as_ref(), request.as_os_str()])
+        .collect();
+        openssl(&csr_arguments);
+        let sign_arguments: Vec<_> = split_arguments("x509 -req -days 2 -CAcreateserial -in")
             .chain([request.as_os_str(), "-CA".as_ref(), authority.as_os_str()])
             .chain(["-CAkey".as_ref(), authority_key.as_os_str()])
             .chain(["-extfile".as_ref(), extensions.as_os_str()])
             .chain(["-out".as_ref(), certificate.as_os_str()])
             .collect();
-        openssl(&signed);
+        openssl(&sign_arguments);
         Self { authority, certificate, key }
     }
 }
 
-fn updates(session: SessionId, number: u64) -> StorageWrite {
+fn update_write(session: SessionId, number: u64) -> StorageWrite {
     StorageWrite::Updates { session, number, record: vec![number as u8; 3] }
 }
 
 fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
-    let mut ask = |tenant, change| open().roster(&Tenant::new(tenant), change).unwrap();
+    let mut roster = |tenant, change| open().roster(&Tenant::new(tenant), change).unwrap();
     let add = |name: &str, key| Some(RosterChange::Add(name.into(), PublicKey([key; 32])));
     let only = |name: &str, key| Roster([(name.into(), PublicKey([key; 32]))].into());
-    assert_eq!(ask("../grid", add("é", 1)), only("é", 1));
-    assert_eq!(ask("../grid", add("é", 2)), only("é", 1));
-    assert_eq!(ask("heat", None), Roster::default());
-    ask("../grid", add("b", 3));
-    ask("../grid", Some(RosterChange::Remove("é".into())));
-    assert_eq!(ask("../grid", None), only("b", 3));
+    assert_eq!(roster("../grid", add("é", 1)), only("é", 1));
+    assert_eq!(roster("../grid", add("é", 2)), only("é", 1));
+    assert_eq!(roster("heat", None), Roster::default());
+    roster("../grid", add("b", 3));
+    roster("../grid", Some(RosterChange::Remove("é".into())));
+    assert_eq!(roster("../grid", None), only("b", 3));
 }
 
 /// `open` is called again and again for the same place.
-fn check(parts: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
+fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
     check_rosters(&mut open);
     let [first, second] = [1, 2].map(SessionId::from_random_bits);
-    let record: Vec<u8> = (0..parts / 2 * 3).map(|at| (at / 7) as u8).collect();
+    let record: Vec<u8> = (0..chunk_bytes / 2 * 3).map(|offset| (offset / 7) as u8).collect();
     let mut storage = open();
     assert_eq!(storage.sessions().unwrap(), []);
-    let saved = StorageWrite::Session { session: first, life: 0, record: record.clone() };
-    let short = StorageWrite::Session { session: second, life: 0, record: vec![9] };
-    storage.commit(&[saved, short, updates(first, 2), updates(first, 300)]).unwrap();
-    storage.commit(&[updates(second, 1), StorageWrite::Forget(second)]).unwrap();
+    let large = StorageWrite::Checkpoint { session: first, epoch: 0, record: record.clone() };
+    let small = StorageWrite::Checkpoint { session: second, epoch: 0, record: vec![9] };
+    storage.commit(&[large, small, update_write(first, 2), update_write(first, 300)]).unwrap();
+    storage.commit(&[update_write(second, 1), StorageWrite::Delete(second)]).unwrap();
     drop(storage);
 
-    for life in 1..3 {
+    for epoch in 1..3 {
         let mut storage = open();
         assert_eq!(storage.sessions().unwrap(), [first]);
-        let kept = storage.take_up(first, false).unwrap().kept().unwrap();
+        let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
         let expected = vec![vec![2; 3], vec![44; 3]];
-        assert!(kept.session == record, "{} bytes", kept.session.len());
-        assert_eq!((kept.life, kept.updates), (life, expected));
-        assert_eq!(storage.take_up(second, true).unwrap(), TakenUp::Missing);
+        assert!(stored.checkpoint == record, "{} bytes", stored.checkpoint.len());
+        assert_eq!((stored.epoch, stored.updates), (epoch, expected));
+        assert_eq!(storage.acquire(second, true).unwrap(), AcquireOutcome::Missing);
     }
     let mut storage = open();
-    let whole = StorageWrite::Session { session: first, life: 2, record: vec![5; 4] };
-    storage.commit(&[whole]).unwrap();
-    let kept = storage.take_up(first, false).unwrap().kept().unwrap();
+    let checkpoint = StorageWrite::Checkpoint { session: first, epoch: 2, record: vec![5; 4] };
+    storage.commit(&[checkpoint]).unwrap();
+    let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
     let expected =
-        KeptSession { life: 3, session: vec![5; 4], updates: vec![], is_cut_short: false };
-    assert_eq!(kept, expected);
-    storage.commit(&[StorageWrite::Forget(first)]).unwrap();
-    let found = storage.take_up(first, true).unwrap();
-    assert_eq!((storage.sessions().unwrap(), found), (vec![], TakenUp::Missing));
+        StoredSession { epoch: 3, checkpoint: vec![5; 4], updates: vec![], is_truncated: false };
+    assert_eq!(stored, expected);
+    storage.commit(&[StorageWrite::Delete(first)]).unwrap();
+    let found = storage.acquire(first, true).unwrap();
+    assert_eq!((storage.sessions().unwrap(), found), (vec![], AcquireOutcome::Missing));
 }
 
 #[test]
-fn a_folder_keeps_its_promises() {
-    let folder = tempfile::tempdir().unwrap();
-    check(1 << 20, || Box::new(FolderStorage::open(folder.path()).unwrap()));
+fn folder_satisfies_storage_contract() {
+    let directory = tempfile::tempdir().unwrap();
+    check_contract(1 << 20, || Box::new(FolderStorage::open(directory.path()).unwrap()));
 }
 
 /// An update that adds to `b`, as a record of this session.
 fn record(session: SessionId, version: u64) -> Vec<u8> {
-    let mut delta = Update::default();
-    (0..40).for_each(|row| delta.edit_rhs(row, Change::Add(version as f64), None));
-    let update =
-        UpdateRecord { delta, report: None, source: None, version: SystemVersion(version) };
+    let mut changes = Update::default();
+    (0..40).for_each(|row| changes.edit_rhs(row, Change::Add(version as f64), None));
+    let update = UpdateRecord {
+        delta: changes,
+        report: None,
+        source: None,
+        version: SystemVersion(version),
+    };
     UpdateRecord::to_bytes(session, &[update])
 }
 
 /// What a store gives of a session: how many of its updates, and whether there was more, where it is as it was written
 /// so far. None where the store or the record itself says that it is not.
-fn updates_found(storage: &mut FolderStorage, session: SessionId) -> Option<(usize, bool)> {
+fn recovered_updates(storage: &mut FolderStorage, session: SessionId) -> Option<(usize, bool)> {
     storage.close();
-    let kept = storage.take_up(session, false).ok()?.kept().expect("it is there");
-    let records = || [&kept.session].into_iter().chain(&kept.updates);
+    let stored = storage.acquire(session, false).ok()?.acquired().expect("it is there");
+    let records = || [&stored.checkpoint].into_iter().chain(&stored.updates);
     if records().any(|it| UpdateRecord::from_bytes(session, it).is_err()) {
         return None;
     }
     assert!(records().zip(1..).all(|(found, version)| *found == record(session, version)));
-    Some((kept.updates.len(), kept.is_cut_short))
+    Some((stored.updates.len(), stored.is_truncated))
 }
 
 #[test]
-fn damage_costs_the_session_whose_file_it_is_in_and_is_told() {
+fn corruption_is_detected_and_affects_only_one_session() {
     const UPDATES: usize = 5;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let [damaged, other] = [1, 2].map(SessionId::from_random_bits);
-    let mut storage = FolderStorage::open(folder.path()).unwrap();
-    let sessions = [damaged, other].map(|session| StorageWrite::Session {
+    let mut storage = FolderStorage::open(directory.path()).unwrap();
+    let sessions = [damaged, other].map(|session| StorageWrite::Checkpoint {
         session,
-        life: 0,
+        epoch: 0,
         record: record(session, 1),
     });
     storage.commit(&sessions).unwrap();
@@ -274,25 +280,25 @@ fn damage_costs_the_session_whose_file_it_is_in_and_is_told() {
             |session| StorageWrite::Updates { session, number, record: record(session, number) };
         storage.commit(&[damaged, other].map(update)).unwrap();
     }
-    let path = folder.path().join(damaged.to_string());
+    let path = directory.path().join(damaged.to_string());
     let file = std::fs::read(&path).unwrap();
-    let mut draws = Draws::seeded(3);
+    let mut rng = TestRng::seeded(3);
     for _ in 0..1_000 {
         let mut file = file.clone();
-        let at = draws.below(file.len());
-        file[at] ^= 1 << draws.below(8);
+        let offset = rng.below(file.len());
+        file[offset] ^= 1 << rng.below(8);
         std::fs::write(&path, &file).unwrap();
-        assert_eq!(updates_found(&mut storage, damaged), None, "byte {at}");
+        assert_eq!(recovered_updates(&mut storage, damaged), None, "byte {offset}");
         assert_eq!(std::fs::read(&path).unwrap()[24..], file[24..], "it is left as it is");
     }
-    assert_eq!(updates_found(&mut storage, other), Some((UPDATES, false)));
+    assert_eq!(recovered_updates(&mut storage, other), Some((UPDATES, false)));
 
     // What is cut off was acknowledged, also where the cut is between two updates.
     let update_bytes = record(damaged, 1).len() + 25;
-    let between = (0..=UPDATES).map(|records| 24 + records * update_bytes);
-    for length in between.chain((0..100).map(|_| draws.below(file.len()))) {
+    let boundaries = (0..=UPDATES).map(|records| 24 + records * update_bytes);
+    for length in boundaries.chain((0..100).map(|_| rng.below(file.len()))) {
         std::fs::write(&path, &file[..length]).unwrap();
-        assert_eq!(updates_found(&mut storage, damaged), None, "{length} of {}", file.len());
+        assert_eq!(recovered_updates(&mut storage, damaged), None, "{length} of {}", file.len());
     }
 
     // A machine that stopped leaves what was being written unfinished, or room for it.
@@ -303,19 +309,27 @@ fn damage_costs_the_session_whose_file_it_is_in_and_is_told() {
     };
     for _ in 0..100 {
         std::fs::write(&path, &file).unwrap();
-        assert_eq!(updates_found(&mut storage, damaged), Some((UPDATES, false)));
+        assert_eq!(recovered_updates(&mut storage, damaged), Some((UPDATES, false)));
         let before = std::fs::read(&path).unwrap();
         storage.commit(&next()).unwrap();
         let after = std::fs::read(&path).unwrap();
-        let length = before.len() + draws.below(update_bytes);
-        let mut cut = [&before, &after[before.len()..length]].concat();
-        cut.resize(length + draws.below(2) * 5_000, 0);
-        std::fs::write(&path, &cut).unwrap();
-        let is_cut_short = cut.len() > before.len();
-        assert_eq!(updates_found(&mut storage, damaged), Some((UPDATES, is_cut_short)), "{length}");
+        let length = before.len() + rng.below(update_bytes);
+        let mut truncated = [&before, &after[before.len()..length]].concat();
+        truncated.resize(length + rng.below(2) * 5_000, 0);
+        std::fs::write(&path, &truncated).unwrap();
+        let is_truncated = truncated.len() > before.len();
+        assert_eq!(
+            recovered_updates(&mut storage, damaged),
+            Some((UPDATES, is_truncated)),
+            "{length}"
+        );
         // What comes next has its place.
         storage.commit(&next()).unwrap();
-        assert_eq!(updates_found(&mut storage, damaged), Some((UPDATES + 1, false)), "{length}");
+        assert_eq!(
+            recovered_updates(&mut storage, damaged),
+            Some((UPDATES + 1, false)),
+            "{length}"
+        );
     }
 }
 
@@ -323,219 +337,236 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const LEASE: Duration = Duration::from_millis(300);
 
 /// A node that serves at this port, or the next run of one.
-fn member(port: u16, run: u64) -> Member {
+fn identity(port: u16, run: u64) -> NodeIdentity {
     let (address, key) = (([127, 0, 0, 1], port).into(), PublicKey([run as u8; 32]));
-    Member { address, key, is_encrypted: false, host: "test".to_owned(), run, lease: LEASE }
+    NodeIdentity { address, key, is_encrypted: false, host: "test".to_owned(), run, lease: LEASE }
 }
 
-fn node(redis: &Redis, port: u16, run: u64) -> RedisStorage {
-    RedisStorage::open(&redis.address(), HOUR, member(port, run)).unwrap()
+fn open_storage(redis: &Redis, port: u16, run: u64) -> RedisStorage {
+    RedisStorage::open(&redis.address(), HOUR, identity(port, run)).unwrap()
 }
 
-fn whole(session: SessionId, life: u64) -> StorageWrite {
-    StorageWrite::Session { session, life, record: vec![9; 4] }
+fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
+    StorageWrite::Checkpoint { session, epoch, record: vec![9; 4] }
 }
 
 /// What a node is told that writes this.
-fn told(storage: &mut RedisStorage, write: StorageWrite) -> Option<StorageFault> {
+fn write_error(storage: &mut RedisStorage, write: StorageWrite) -> Option<StorageError> {
     let session = write.session();
-    storage.commit(&[write]).err().map(|mut unkept: Unkept| unkept.remove(&session).unwrap())
+    storage
+        .commit(&[write])
+        .err()
+        .map(|mut failures: WriteFailures| failures.remove(&session).unwrap())
 }
 
 #[test]
-fn a_redis_keeps_its_promises() {
+fn redis_satisfies_storage_contract() {
     let (redis, mut run) = (Redis::start(), 0);
-    check(16 << 20, || {
+    check_contract(16 << 20, || {
         run += 1;
-        Box::new(node(&redis, 1, run))
+        Box::new(open_storage(&redis, 1, run))
     });
 }
 
 #[test]
-fn a_redis_is_connected_to_again_and_what_nobody_goes_on_with_vanishes() {
+fn redis_reconnects_and_abandoned_sessions_expire() {
     let mut redis = Redis::start();
-    let mut storage = node(&redis, 1, 1);
+    let mut storage = open_storage(&redis, 1, 1);
     let session = SessionId::from_random_bits(1);
-    storage.commit(&[StorageWrite::Session { session, life: 0, record: vec![1] }]).unwrap();
+    storage.commit(&[StorageWrite::Checkpoint { session, epoch: 0, record: vec![1] }]).unwrap();
     redis.kill();
-    assert!(storage.commit(&[updates(session, 1)]).is_err());
-    redis.go_on();
-    storage.commit(&[whole(session, 0), updates(session, 2)]).unwrap();
+    assert!(storage.commit(&[update_write(session, 1)]).is_err());
+    redis.restart();
+    storage.commit(&[checkpoint_write(session, 0), update_write(session, 2)]).unwrap();
     // A broken connection is noticed with the next question, and that is answered.
     redis.kill();
-    redis.go_on();
+    redis.restart();
     assert_eq!(storage.sessions().unwrap(), [session]);
-    let kept = storage.take_up(session, false).unwrap().kept().unwrap();
-    assert_eq!((kept.session, kept.updates), (vec![9; 4], vec![vec![2; 3]]));
+    let stored = storage.acquire(session, false).unwrap().acquired().unwrap();
+    assert_eq!((stored.checkpoint, stored.updates), (vec![9; 4], vec![vec![2; 3]]));
 
-    let brief = Duration::from_millis(1);
-    let mut storage = RedisStorage::open(&redis.address(), brief, member(2, 1)).unwrap();
+    let short_ttl = Duration::from_millis(1);
+    let mut storage = RedisStorage::open(&redis.address(), short_ttl, identity(2, 1)).unwrap();
     let session = SessionId::from_random_bits(2);
-    storage.commit(&[whole(session, 0)]).unwrap();
-    while storage.take_up(session, true).unwrap() != TakenUp::Missing {}
+    storage.commit(&[checkpoint_write(session, 0)]).unwrap();
+    while storage.acquire(session, true).unwrap() != AcquireOutcome::Missing {}
     assert_eq!(storage.sessions().unwrap(), []);
 }
 
 #[test]
-fn of_two_nodes_one_owns_a_session_and_the_other_writes_nothing() {
+fn takeover_fences_the_previous_owner() {
     let redis = Redis::start();
-    let (mut first, mut second) = (node(&redis, 1, 1), node(&redis, 2, 1));
+    let (mut first, mut second) = (open_storage(&redis, 1, 1), open_storage(&redis, 2, 1));
     let [session, other] = [1, 2].map(SessionId::from_random_bits);
-    first.commit(&[whole(session, 0), whole(other, 0), updates(session, 1)]).unwrap();
-    let owner = NodeAddress { socket: member(1, 1).address, is_encrypted: false };
-    assert_eq!(second.take_up(session, true).unwrap(), TakenUp::Elsewhere(owner));
+    first
+        .commit(&[
+            checkpoint_write(session, 0),
+            checkpoint_write(other, 0),
+            update_write(session, 1),
+        ])
+        .unwrap();
+    let owner = NodeAddress { socket: identity(1, 1).address, is_encrypted: false };
+    assert_eq!(second.acquire(session, true).unwrap(), AcquireOutcome::OwnedBy(owner));
     let renewal = second.renew_lease().unwrap();
-    assert_eq!((renewal.others[0].address, renewal.others.len()), (owner, 1));
+    assert_eq!((renewal.peers[0].address, renewal.peers.len()), (owner, 1));
 
     // The first one sleeps. The second waits for its lease, and for as long as it is told to.
-    let is_over = |taken_up: &TakenUp| !matches!(taken_up, TakenUp::Elsewhere(_));
-    while !is_over(&second.take_up(session, false).unwrap()) {}
-    while !second.renew_lease().unwrap().others.is_empty() {}
-    assert_eq!(second.take_up(session, false).unwrap(), TakenUp::NotYet);
+    let is_expired = |outcome: &AcquireOutcome| !matches!(outcome, AcquireOutcome::OwnedBy(_));
+    while !is_expired(&second.acquire(session, false).unwrap()) {}
+    while !second.renew_lease().unwrap().peers.is_empty() {}
+    assert_eq!(second.acquire(session, false).unwrap(), AcquireOutcome::RetryLater);
     let mut orphans = second.orphans(8).unwrap();
     orphans.sort_unstable();
     assert_eq!(orphans, [session, other]);
-    let kept = second.take_up(session, true).unwrap().kept().unwrap();
-    assert_eq!((kept.life, kept.session, kept.updates), (1, vec![9; 4], vec![vec![1; 3]]));
+    let stored = second.acquire(session, true).unwrap().acquired().unwrap();
+    assert_eq!(
+        (stored.epoch, stored.checkpoint, stored.updates),
+        (1, vec![9; 4], vec![vec![1; 3]])
+    );
     assert_eq!(second.orphans(8).unwrap(), [other]);
 
     // It wakes up: what it still writes of the one session is refused, and of the other it is kept.
-    assert_eq!(told(&mut first, updates(other, 2)), None);
-    assert_eq!(told(&mut first, updates(session, 2)), Some(StorageFault::Replaced));
-    assert_eq!(told(&mut first, whole(session, 0)), Some(StorageFault::Replaced));
-    assert_eq!(told(&mut first, StorageWrite::Forget(session)), Some(StorageFault::Replaced));
-    assert_eq!(told(&mut second, updates(session, 3)), None);
-    assert!(first.renew_lease().unwrap().is_anew && first.review().unwrap().is_empty());
+    assert_eq!(write_error(&mut first, update_write(other, 2)), None);
+    assert_eq!(write_error(&mut first, update_write(session, 2)), Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut first, checkpoint_write(session, 0)), Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut first, StorageWrite::Delete(session)), Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut second, update_write(session, 3)), None);
+    assert!(
+        first.renew_lease().unwrap().store_was_reset && first.verify_owned().unwrap().is_empty()
+    );
     drop(second);
-    let mut second = node(&redis, 2, 2);
+    let mut second = open_storage(&redis, 2, 2);
     assert_eq!(second.sessions().unwrap(), [session]);
-    let kept = second.take_up(session, false).unwrap().kept().unwrap();
-    assert_eq!((kept.life, kept.updates), (2, vec![vec![1; 3], vec![3; 3]]));
+    let stored = second.acquire(session, false).unwrap().acquired().unwrap();
+    assert_eq!((stored.epoch, stored.updates), (2, vec![vec![1; 3], vec![3; 3]]));
 }
 
 #[test]
-fn a_lease_is_revoked_only_while_it_shows_the_key_that_was_refused() {
+fn lease_is_revoked_only_if_key_matches() {
     let redis = Redis::start();
-    let (former, present) = (member(1, 1), Member { lease: HOUR, ..member(1, 2) });
-    let (address, key) = (present.address, present.key);
-    let _present = RedisStorage::open(&redis.address(), HOUR, present).unwrap();
-    let mut other = node(&redis, 2, 3);
-    other.revoke_lease(address, former.key).unwrap();
-    assert_eq!(other.renew_lease().unwrap().others[0].key, Some(key));
+    let (old, current) = (identity(1, 1), NodeIdentity { lease: HOUR, ..identity(1, 2) });
+    let (address, key) = (current.address, current.key);
+    let _current = RedisStorage::open(&redis.address(), HOUR, current).unwrap();
+    let mut other = open_storage(&redis, 2, 3);
+    other.revoke_lease(address, old.key).unwrap();
+    assert_eq!(other.renew_lease().unwrap().peers[0].key, Some(key));
     other.revoke_lease(address, key).unwrap();
-    assert!(other.renew_lease().unwrap().others.is_empty());
+    assert!(other.renew_lease().unwrap().peers.is_empty());
 }
 
 /// Each server then knows the links that another one has made.
 #[test]
-fn all_nodes_of_a_redis_have_one_secret() {
+fn nodes_of_one_redis_share_a_secret() {
     let redis = Redis::start();
     for offered in 1..=3 {
-        let mut node = node(&redis, offered, 1);
-        assert_eq!(node.share_secret([offered as u8; 32]), Ok([1; 32]));
+        let mut storage = open_storage(&redis, offered, 1);
+        assert_eq!(storage.get_or_init_secret([offered as u8; 32]), Ok([1; 32]));
     }
 }
 
 #[test]
-fn of_many_that_take_up_a_session_at_once_one_gets_it() {
+fn concurrent_takeover_has_one_winner() {
     let redis = Redis::start();
     let session = SessionId::from_random_bits(1);
-    node(&redis, 9, 1).commit(&[whole(session, 0)]).unwrap();
-    let is_taken = &AtomicBool::new(false);
-    let taken_up = std::thread::scope(|scope| {
-        let node = |port| {
+    open_storage(&redis, 9, 1).commit(&[checkpoint_write(session, 0)]).unwrap();
+    let is_acquired = &AtomicBool::new(false);
+    let epochs = std::thread::scope(|scope| {
+        let storage = |port| {
             let redis = &redis;
             move || {
-                let mut node = node(redis, port, 1);
+                let mut storage = open_storage(redis, port, 1);
                 loop {
-                    node.renew_lease().unwrap();
-                    match node.take_up(session, true).unwrap() {
-                        TakenUp::Kept(kept) => {
-                            is_taken.store(true, Ordering::Relaxed);
-                            break kept.life;
+                    storage.renew_lease().unwrap();
+                    match storage.acquire(session, true).unwrap() {
+                        AcquireOutcome::Acquired(stored) => {
+                            is_acquired.store(true, Ordering::Relaxed);
+                            break stored.epoch;
                         }
-                        _ if is_taken.load(Ordering::Relaxed) => break 0,
-                        TakenUp::Elsewhere(_) | TakenUp::NotYet => {}
-                        TakenUp::Missing => panic!("it is there"),
+                        _ if is_acquired.load(Ordering::Relaxed) => break 0,
+                        AcquireOutcome::OwnedBy(_) | AcquireOutcome::RetryLater => {}
+                        AcquireOutcome::Missing => panic!("it is there"),
                     }
                 }
             }
         };
-        let nodes: Vec<_> = (1..5).map(|port| scope.spawn(node(port))).collect();
-        nodes.into_iter().map(|node| node.join().unwrap()).collect::<Vec<_>>()
+        let nodes: Vec<_> = (1..5).map(|port| scope.spawn(storage(port))).collect();
+        nodes.into_iter().map(|storage| storage.join().unwrap()).collect::<Vec<_>>()
     });
-    assert_eq!(taken_up.iter().sum::<u64>(), 1, "{taken_up:?}");
+    assert_eq!(epochs.iter().sum::<u64>(), 1, "{epochs:?}");
 }
 
 #[test]
-fn a_redis_that_has_lost_something_is_found_out() {
+fn redis_data_loss_is_detected() {
     let redis = Redis::start();
-    let mut node = node(&redis, 1, 1);
+    let mut storage = open_storage(&redis, 1, 1);
     let session = SessionId::from_random_bits(1);
     let key = format!("weir:session:{session}");
-    for (lost, fault) in [
-        (vec!["FLUSHALL"], Some(StorageFault::Forgotten)),
+    for (command, expected) in [
+        (vec!["FLUSHALL"], Some(StorageError::DataLost)),
         // Its last update.
-        (vec!["XDEL", &key, "0-9"], Some(StorageFault::Forgotten)),
+        (vec!["XDEL", &key, "0-9"], Some(StorageError::DataLost)),
         (vec!["PING"], None),
     ] {
-        node.commit(&[whole(session, 0), updates(session, 1)]).unwrap();
-        redis.ask(&lost);
+        storage.commit(&[checkpoint_write(session, 0), update_write(session, 1)]).unwrap();
+        redis.command(&command);
         // A Redis that has lost something was away.
-        redis.ask(&["CLIENT", "KILL", "TYPE", "normal"]);
-        let found = node.review().unwrap().remove(&session);
+        redis.command(&["CLIENT", "KILL", "TYPE", "normal"]);
+        let found = storage.verify_owned().unwrap().remove(&session);
         assert_eq!(
-            (found, told(&mut node, updates(session, 2))),
-            (fault.clone(), fault),
-            "{lost:?}"
+            (found, write_error(&mut storage, update_write(session, 2))),
+            (expected.clone(), expected),
+            "{command:?}"
         );
     }
 }
 
 #[test]
-fn a_redis_cluster_keeps_its_promises() {
-    let servers = [0, 1, 2].map(|_| Redis::of_cluster());
+fn redis_cluster_satisfies_storage_contract() {
+    let servers = [0, 1, 2].map(|_| Redis::cluster_node());
     let slots = [["0", "5000"], ["5001", "11000"], ["11001", "16383"]];
     for (server, [from, to]) in servers.iter().zip(slots) {
-        server.ask(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
+        server.command(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
         let bus = &servers[0].settings[3];
-        server.ask(&["CLUSTER", "MEET", "127.0.0.1", &servers[0].port.to_string(), bus]);
+        server.command(&["CLUSTER", "MEET", "127.0.0.1", &servers[0].port.to_string(), bus]);
     }
-    let is_ready = |server: &Redis| server.ask(&["CLUSTER", "INFO"]).contains("cluster_state:ok");
+    let is_ready =
+        |server: &Redis| server.command(&["CLUSTER", "INFO"]).contains("cluster_state:ok");
     while !servers.iter().all(is_ready) {}
     let mut run = 0;
-    check(16 << 20, || {
+    check_contract(16 << 20, || {
         run += 1;
-        Box::new(node(&servers[1], 1, run))
+        Box::new(open_storage(&servers[1], 1, run))
     });
     // Sessions are spread over all of them, and a commit has many.
-    let mut node = node(&servers[2], 2, 1);
+    let mut storage = open_storage(&servers[2], 2, 1);
     let sessions = (11..60).map(SessionId::from_random_bits);
-    let wholes: Vec<StorageWrite> = sessions.map(|session| whole(session, 0)).collect();
-    node.commit(&wholes).unwrap();
-    assert_eq!(node.sessions().unwrap().len(), 49);
-    feeds::check(&node);
+    let checkpoints: Vec<StorageWrite> =
+        sessions.map(|session| checkpoint_write(session, 0)).collect();
+    storage.commit(&checkpoints).unwrap();
+    assert_eq!(storage.sessions().unwrap().len(), 49);
+    feeds::check_contract(&storage);
 }
 
 #[test]
-fn a_change_is_kept_when_as_many_replicas_have_it_as_were_asked_for() {
+fn commit_requires_the_configured_replicas() {
     let redis = Redis::start();
     let open = || {
-        RedisStorage::open(&format!("{}?replicas=1", redis.address()), HOUR, member(1, 1)).unwrap()
+        RedisStorage::open(&format!("{}?replicas=1", redis.address()), HOUR, identity(1, 1))
+            .unwrap()
     };
     let session = SessionId::from_random_bits(1);
-    let unkept = open().commit(&[whole(session, 0)]).unwrap_err();
-    assert!(unkept[&session].to_string().contains("0 of 1 replicas"), "{unkept:?}");
-    let replica = redis.replica_of();
-    while !replica.ask(&["INFO", "replication"]).contains("master_link_status:up") {}
-    open().commit(&[whole(SessionId::from_random_bits(2), 0)]).unwrap();
-    let refused =
-        RedisStorage::open(&replica.address(), HOUR, member(2, 1)).err().unwrap().to_string();
-    assert!(refused.contains(&format!("127.0.0.1:{}", redis.port)), "{refused}");
+    let failures = open().commit(&[checkpoint_write(session, 0)]).unwrap_err();
+    assert!(failures[&session].to_string().contains("0 of 1 replicas"), "{failures:?}");
+    let replica = redis.start_replica();
+    while !replica.command(&["INFO", "replication"]).contains("master_link_status:up") {}
+    open().commit(&[checkpoint_write(SessionId::from_random_bits(2), 0)]).unwrap();
+    let error =
+        RedisStorage::open(&replica.address(), HOUR, identity(2, 1)).err().unwrap().to_string();
+    assert!(error.contains(&format!("127.0.0.1:{}", redis.port)), "{error}");
 }
 
 #[test]
-fn a_redis_behind_tls_is_trusted_by_the_certificates_of_the_machine_alone() {
+fn redis_tls_trusts_only_system_certificates() {
     let redis = Redis::with_tls();
     let serve = |authority: Option<&Path>| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
@@ -546,21 +577,21 @@ fn a_redis_behind_tls_is_trusted_by_the_certificates_of_the_machine_alone() {
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
     let authority = &redis.certificates.as_ref().unwrap().authority;
-    let (code, said) = serve(Some(authority));
-    assert_eq!(code, Some(0), "{said}");
-    let (code, said) = serve(None);
-    assert_eq!(code, Some(2), "{said}");
+    let (code, stderr) = serve(Some(authority));
+    assert_eq!(code, Some(0), "{stderr}");
+    let (code, stderr) = serve(None);
+    assert_eq!(code, Some(2), "{stderr}");
 }
 
 #[test]
-fn an_address_is_never_repeated_with_its_password() {
+fn errors_never_print_the_store_password() {
     for address in ["redis://user:secret@127.0.0.1:1", "redis://user:secret@:x/"] {
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
             .args(["serve", "--port", "0", "--store", address])
             .output()
             .unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{said}");
-        assert!(!said.is_empty() && !said.contains("secret"), "{said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{stderr}");
+        assert!(!stderr.is_empty() && !stderr.contains("secret"), "{stderr}");
     }
 }

@@ -12,7 +12,9 @@ use weir::ids::SessionId;
 use weir::policy::access::Tenant;
 use weir::policy::roster::{Roster, RosterChange};
 use weir::runtime::storage::folder::FolderStorage;
-use weir::runtime::storage::{Storage, StorageFault, StorageWrite, TakenUp, Unkept, all_unkept};
+use weir::runtime::storage::{
+    AcquireOutcome, Storage, StorageError, StorageWrite, WriteFailures, fail_all,
+};
 
 pub use oracle::*;
 
@@ -32,9 +34,9 @@ impl SharedStorage {
 }
 
 impl Storage for SharedStorage {
-    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), Unkept> {
+    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         match self.is_full.load(Ordering::Relaxed) {
-            true => Err(all_unkept(writes, &StorageFault::new("no space left on device"))),
+            true => Err(fail_all(writes, &StorageError::new("no space left on device"))),
             false => self.inner.lock().unwrap().commit(writes),
         }
     }
@@ -43,19 +45,23 @@ impl Storage for SharedStorage {
         &mut self,
         tenant: &Tenant,
         change: Option<RosterChange>,
-    ) -> Result<Roster, StorageFault> {
+    ) -> Result<Roster, StorageError> {
         self.inner.lock().unwrap().roster(tenant, change)
     }
 
-    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageFault> {
+    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         self.inner.lock().unwrap().sessions()
     }
 
-    fn take_up(&mut self, session: SessionId, others: bool) -> Result<TakenUp, StorageFault> {
+    fn acquire(
+        &mut self,
+        session: SessionId,
+        from_others: bool,
+    ) -> Result<AcquireOutcome, StorageError> {
         // It counts that, which is a write.
         match self.is_full.load(Ordering::Relaxed) {
-            true => Err(StorageFault::new("no space left on device")),
-            false => self.inner.lock().unwrap().take_up(session, others),
+            true => Err(StorageError::new("no space left on device")),
+            false => self.inner.lock().unwrap().acquire(session, from_others),
         }
     }
 }

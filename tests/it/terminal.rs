@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 /// Runs `weir ARGUMENTS` with all its streams on a terminal of 100 columns; what it shows, and its exit
 /// code.
-fn at_a_terminal(arguments: &str) -> (String, Option<i32>) {
+fn run_in_terminal(arguments: &str) -> (String, Option<i32>) {
     let weir = env!("CARGO_BIN_EXE_weir");
     let output: Output = Command::new("script")
         .args(["--quiet", "--return", "--command"])
@@ -26,55 +26,55 @@ fn at_a_terminal(arguments: &str) -> (String, Option<i32>) {
 fn slow_system() -> (TempDir, String) {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("slow.mtx").to_str().unwrap().to_owned();
-    let written = Command::new(env!("CARGO_BIN_EXE_weir"))
+    let status = Command::new(env!("CARGO_BIN_EXE_weir"))
         .args(["generate", "poisson-2d", "--side", "150", "-o", &path])
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
-    assert!(written.unwrap().success());
+    assert!(status.unwrap().success());
     (directory, path)
 }
 
-const SLOWLY: &str = "--method jacobi --max-iterations 100000000 --time-budget 1s";
+const SLOW_FLAGS: &str = "--method jacobi --max-iterations 100000000 --time-budget 1s";
 
 /// One drawing of the bar while it iterates.
 #[derive(Debug)]
-struct Drawn {
+struct BarState {
     percent: u32,
     iteration: u64,
     residual: f64,
 }
 
 /// Reads `… 19 % iteration 200, residual 3.1e-2, ×0.983`.
-fn drawing(line: &str) -> Option<Drawn> {
+fn parse_bar(line: &str) -> Option<BarState> {
     let (before, after) = line.split_once(" % iteration ")?;
     let percent = before.rsplit(' ').next()?.parse().ok()?;
     let (iteration, after) = after.split_once(", residual ")?;
     let residual = after.split(',').next()?.trim().parse().ok()?;
-    Some(Drawn { percent, iteration: iteration.parse().ok()?, residual })
+    Some(BarState { percent, iteration: iteration.parse().ok()?, residual })
 }
 
 #[test]
-fn the_bar_moves_with_the_residual_and_goes_when_the_solve_is_over() {
+fn progress_bar_tracks_residual_and_is_cleared() {
     let (_directory, path) = slow_system();
-    let (shown, code) = at_a_terminal(&format!("solve {path} {SLOWLY}"));
-    assert_eq!(code, Some(1), "{shown}");
-    let drawn: Vec<Drawn> = shown.split('\r').filter_map(drawing).collect();
-    assert!(drawn.len() >= 3, "a bar that is redrawn for a second: {shown}");
-    for pair in drawn.windows(2) {
+    let (screen, code) = run_in_terminal(&format!("solve {path} {SLOW_FLAGS}"));
+    assert_eq!(code, Some(1), "{screen}");
+    let states: Vec<BarState> = screen.split('\r').filter_map(parse_bar).collect();
+    assert!(states.len() >= 3, "a bar that is redrawn for a second: {screen}");
+    for pair in states.windows(2) {
         assert!(pair[0].iteration <= pair[1].iteration, "{pair:?}");
         assert!(pair[0].residual >= pair[1].residual, "{pair:?}");
         assert!(pair[0].percent <= pair[1].percent && pair[1].percent <= 100, "{pair:?}");
     }
-    let (first, last) = (&drawn[0], &drawn[drawn.len() - 1]);
-    assert!(first.iteration < last.iteration && first.residual > last.residual, "{drawn:?}");
+    let (first, last) = (&states[0], &states[states.len() - 1]);
+    assert!(first.iteration < last.iteration && first.residual > last.residual, "{states:?}");
     // It is wiped before the summary, so that nothing of it stays on the screen.
-    let (_, summary) = shown.rsplit_once("\x1b[2K").expect("the bar is wiped");
-    assert!(drawing(summary).is_none() && summary.contains("time budget"), "{summary}");
+    let (_, summary) = screen.rsplit_once("\x1b[2K").expect("the bar is wiped");
+    assert!(parse_bar(summary).is_none() && summary.contains("time budget"), "{summary}");
 }
 
 #[test]
-fn in_a_pipe_there_is_no_bar() {
+fn piped_output_has_no_progress_bar() {
     let (_directory, path) = slow_system();
     let output = Command::new(env!("CARGO_BIN_EXE_weir"))
         .args(["solve", &path, "--max-iterations", "20", "--method", "jacobi"])
@@ -87,11 +87,11 @@ fn in_a_pipe_there_is_no_bar() {
 }
 
 #[test]
-fn the_demo_draws_its_curve_in_place_and_in_colour() {
-    let (shown, code) = at_a_terminal("demo --side 150");
-    assert_eq!(code, Some(0), "{shown}");
-    assert!(shown.contains("All 7 claims held"), "{shown}");
+fn demo_redraws_plot_in_place_and_in_color() {
+    let (screen, code) = run_in_terminal("demo --side 150");
+    assert_eq!(code, Some(0), "{screen}");
+    assert!(screen.contains("All 7 claims held"), "{screen}");
     // Ten lines up and all below wiped, then drawn again.
-    assert!(shown.contains("\x1b[10A\x1b[J"), "the curve is drawn again: {shown}");
-    assert!(shown.contains("\x1b[36m") && shown.contains("\x1b[32m✓"), "{shown}");
+    assert!(screen.contains("\x1b[10A\x1b[J"), "the curve is drawn again: {screen}");
+    assert!(screen.contains("\x1b[36m") && screen.contains("\x1b[32m✓"), "{screen}");
 }

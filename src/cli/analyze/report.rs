@@ -5,41 +5,42 @@ use weir_solver::advanced::analysis::{
     Analysis, Definiteness, Dominance, DominanceKind, HMatrixProof, StructuralRank, Verdict,
 };
 
-use crate::cli::text::grouped;
+use crate::cli::text::format_count;
 
 const LABEL_WIDTH: usize = 14;
 const LINE_WIDTH: usize = 100;
 
 /// The whole report, without a final line break.
-pub fn text(matrix: &str, analysis: &Analysis) -> String {
-    let mut text = format!("{}\n\n", matrix.if_supports_color(Stream::Stdout, |name| name.bold()));
+pub fn render(matrix: &str, analysis: &Analysis) -> String {
+    let mut render =
+        format!("{}\n\n", matrix.if_supports_color(Stream::Stdout, |name| name.bold()));
     for (label, finding) in findings(analysis) {
-        text += &entry(&format!("{label:<LABEL_WIDTH$}"), LABEL_WIDTH, &finding);
+        render += &wrap_labeled(&format!("{label:<LABEL_WIDTH$}"), LABEL_WIDTH, &finding);
     }
-    text += "\n";
-    for prospect in &analysis.suitability {
-        let verdict = verdict_text(prospect.verdict);
+    render += "\n";
+    for suitability in &analysis.suitability {
+        let verdict = verdict_text(suitability.verdict);
         let label = format!(
             "{:<LABEL_WIDTH$}{} ",
-            prospect.method.as_str(),
-            format!("{verdict:<10}")
-                .if_supports_color(Stream::Stdout, |word| word.style(style(prospect.verdict)))
+            suitability.method.as_str(),
+            format!("{verdict:<10}").if_supports_color(Stream::Stdout, |word| word
+                .style(verdict_style(suitability.verdict)))
         );
-        text += &entry(&label, LABEL_WIDTH + 11, &prospect.reason);
+        render += &wrap_labeled(&label, LABEL_WIDTH + 11, &suitability.reason);
     }
-    text.trim_end().to_owned()
+    render.trim_end().to_owned()
 }
 
 /// A label and a text wrapped beside it.
-fn entry(label: &str, label_width: usize, finding: &str) -> String {
+fn wrap_labeled(label: &str, label_width: usize, finding: &str) -> String {
     let mut text = format!("  {label}");
     let mut width = label_width + 2;
-    for (at, word) in finding.split(' ').enumerate() {
-        let length = word.chars().count() + usize::from(at > 0);
-        if at > 0 && width + length > LINE_WIDTH {
+    for (index, word) in finding.split(' ').enumerate() {
+        let length = word.chars().count() + usize::from(index > 0);
+        if index > 0 && width + length > LINE_WIDTH {
             text += &format!("\n{:indent$}", "", indent = label_width + 2);
             width = label_width + 2;
-        } else if at > 0 {
+        } else if index > 0 {
             text.push(' ');
         }
         text += word;
@@ -56,7 +57,7 @@ fn verdict_text(verdict: Verdict) -> &'static str {
     }
 }
 
-fn style(verdict: Verdict) -> Style {
+fn verdict_style(verdict: Verdict) -> Style {
     match verdict {
         Verdict::Certain => Style::new().green(),
         Verdict::Possible => Style::new().yellow(),
@@ -78,8 +79,8 @@ fn findings(analysis: &Analysis) -> Vec<(&'static str, String)> {
             "bandwidth",
             format!(
                 "{} below and {} above the diagonal",
-                grouped(analysis.bandwidth.lower),
-                grouped(analysis.bandwidth.upper)
+                format_count(analysis.bandwidth.lower),
+                format_count(analysis.bandwidth.upper)
             ),
         ),
         ("components", components(analysis)),
@@ -90,11 +91,11 @@ fn findings(analysis: &Analysis) -> Vec<(&'static str, String)> {
 fn size(analysis: &Analysis) -> String {
     format!(
         "{n} by {n}, {} entries ({:.3} %); at most {} in a row, {} in a column",
-        grouped(analysis.nonzeros),
+        format_count(analysis.nonzeros),
         100.0 * analysis.density,
-        grouped(analysis.max_row_entries),
-        grouped(analysis.max_column_entries),
-        n = grouped(analysis.order),
+        format_count(analysis.max_row_entries),
+        format_count(analysis.max_column_entries),
+        n = format_count(analysis.order),
     )
 }
 
@@ -103,14 +104,14 @@ fn symmetry(analysis: &Analysis) -> String {
     let pattern = if symmetry.pattern { "pattern symmetric" } else { "pattern not symmetric" };
     match symmetry.first_asymmetry {
         None => format!("{pattern}, values equal to the last bit"),
-        Some(_) if symmetry.up_to_rounding() => format!(
+        Some(_) if symmetry.holds_up_to_rounding() => format!(
             "{pattern}, values up to rounding (largest relative difference {:.1e})",
             symmetry.max_relative_difference
         ),
         Some(first) => format!(
             "{pattern}, values not: ({row}, {col}) is {} and ({col}, {row}) is {}",
-            number(first.value),
-            number(first.mirrored),
+            format_number(first.value),
+            format_number(first.mirrored),
             row = first.row,
             col = first.col,
         ),
@@ -119,9 +120,10 @@ fn symmetry(analysis: &Analysis) -> String {
 
 fn diagonal(analysis: &Analysis) -> String {
     let diagonal = &analysis.diagonal;
-    let range = format!("{} to {}", number(diagonal.smallest), number(diagonal.largest));
+    let range =
+        format!("{} to {}", format_number(diagonal.smallest), format_number(diagonal.largest));
     let count = |count: usize, first: Option<usize>, noun: &str| match first {
-        Some(row) => format!("; {} {noun}, first in row {row}", grouped(count)),
+        Some(row) => format!("; {} {noun}, first in row {row}", format_count(count)),
         None => String::new(),
     };
     let zeros = count(diagonal.zeros, diagonal.first_zero, "zero or missing");
@@ -134,25 +136,28 @@ fn dominance(dominance: &Dominance, noun: &str, order: usize) -> String {
     let finding = match dominance.first_violation {
         Some(first) => format!(
             "{kind}: {} of {} {noun}s fall short, first {noun} {} (diagonal {}, beside it {})",
-            grouped(dominance.violated_lines),
-            grouped(order),
+            format_count(dominance.violated_lines),
+            format_count(order),
             first.line,
-            number(first.diagonal),
-            number(first.off_diagonal_sum)
+            format_number(first.diagonal),
+            format_number(first.off_diagonal_sum)
         ),
         None => format!(
             "{kind}: {} of {} {noun}s strictly; smallest gap {} in {noun} {}, relative {}",
-            grouped(dominance.strict_lines),
-            grouped(order),
-            number(dominance.min_gap),
+            format_count(dominance.strict_lines),
+            format_count(order),
+            format_number(dominance.min_gap),
             dominance.min_gap_line,
-            number(dominance.min_relative_gap)
+            format_number(dominance.min_relative_gap)
         ),
     };
     match dominance.rounding_lines {
         0 => finding,
         lines => {
-            format!("{finding}; the gaps of {} {noun}s are rounding and count as 0", grouped(lines))
+            format!(
+                "{finding}; the gaps of {} {noun}s are rounding and count as 0",
+                format_count(lines)
+            )
         }
     }
 }
@@ -172,7 +177,7 @@ fn signs(analysis: &Analysis) -> String {
         None => "no positive entry beside the diagonal (Z-matrix)".to_owned(),
         Some(first) => format!(
             "{} positive entries beside the diagonal, first ({}, {})",
-            grouped(analysis.signs.positive_off_diagonals),
+            format_count(analysis.signs.positive_off_diagonals),
             first.row,
             first.col
         ),
@@ -181,15 +186,15 @@ fn signs(analysis: &Analysis) -> String {
 
 fn class(analysis: &Analysis) -> String {
     let Some(proof) = analysis.h_matrix else {
-        return match analysis.nonsingular() {
+        return match analysis.is_nonsingular() {
             true => "nonsingular: the symmetric part is positive definite".to_owned(),
             false => "not proven to be an H-matrix, nor nonsingular".to_owned(),
         };
     };
-    let why = proof_text(proof);
+    let reason = proof_text(proof);
     match analysis.m_matrix {
-        true => format!("nonsingular M-matrix ({why}): its inverse has no negative entry"),
-        false => format!("nonsingular H-matrix ({why})"),
+        true => format!("nonsingular M-matrix ({reason}): its inverse has no negative entry"),
+        false => format!("nonsingular H-matrix ({reason})"),
     }
 }
 
@@ -211,15 +216,15 @@ fn definiteness(analysis: &Analysis) -> String {
         Definiteness::Positive => "positive definite".to_owned(),
         Definiteness::Negative => "negative definite".to_owned(),
         Definiteness::RefutedByDiagonal { row, value } => {
-            format!("not definite: ({row}, {row}) is {}", number(*value))
+            format!("not definite: ({row}, {row}) is {}", format_number(*value))
         }
         Definiteness::RefutedByMinor { entry, row_diagonal, column_diagonal } => format!(
             "indefinite: ({}, {}) is {}, more than its diagonals {} and {} allow",
             entry.row,
             entry.col,
-            number(entry.value),
-            number(*row_diagonal),
-            number(*column_diagonal)
+            format_number(entry.value),
+            format_number(*row_diagonal),
+            format_number(*column_diagonal)
         ),
         Definiteness::Unknown => "neither proven nor refuted".to_owned(),
     }
@@ -230,8 +235,8 @@ fn components(analysis: &Analysis) -> String {
         1 => "1: everything is connected".to_owned(),
         count => format!(
             "{}, the largest of {} unknowns",
-            grouped(count),
-            grouped(analysis.components.largest)
+            format_count(count),
+            format_count(analysis.components.largest)
         ),
     }
 }
@@ -240,20 +245,20 @@ fn structure(analysis: &Analysis) -> String {
     match &analysis.structure.rank {
         StructuralRank::Full => "full structural rank".to_owned(),
         StructuralRank::AtLeast { rank } => {
-            format!("structural rank at least {} (search stopped)", grouped(*rank))
+            format!("structural rank at least {} (search stopped)", format_count(*rank))
         }
         StructuralRank::Deficient { rank, row, rows } => format!(
             "singular: structural rank {} of {}; {} with row {row} have nonzeros in {} columns",
-            grouped(*rank),
-            grouped(analysis.order),
-            if *rows == 1 { "1 row".to_owned() } else { format!("{} rows", grouped(*rows)) },
-            grouped(rows - 1)
+            format_count(*rank),
+            format_count(analysis.order),
+            if *rows == 1 { "1 row".to_owned() } else { format!("{} rows", format_count(*rows)) },
+            format_count(rows - 1)
         ),
     }
 }
 
 /// Four significant digits, with an exponent where it is shorter.
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     let magnitude = value.abs();
     match magnitude {
         0.0 => "0".to_owned(),
@@ -274,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_keep_four_digits() {
+    fn numbers_have_four_significant_digits() {
         for (value, text) in [
             (0.0, "0"),
             (4.0, "4"),
@@ -284,13 +289,13 @@ mod tests {
             (1.0e-9, "1.000e-9"),
             (123_456_789.0, "1.235e8"),
         ] {
-            assert_eq!(number(value), text);
+            assert_eq!(format_number(value), text);
         }
     }
 
     #[test]
     fn long_findings_are_wrapped_beside_their_label() {
-        let text = entry("label", 5, &"word ".repeat(40));
+        let text = wrap_labeled("label", 5, &"word ".repeat(40));
         assert!(text.lines().count() > 2);
         assert!(text.lines().all(|line| line.chars().count() <= LINE_WIDTH + 1));
         assert!(text.lines().skip(1).all(|line| line.starts_with("       ")));

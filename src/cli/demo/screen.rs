@@ -5,75 +5,75 @@ use std::time::Duration;
 
 use owo_colors::{OwoColorize, Stream};
 
-use crate::cli::demo::curve::Curve;
+use crate::cli::demo::plot::ResidualPlot;
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 
-const REDRAW: Duration = Duration::from_millis(50);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Standard output, and how many of the demo's claims held.
 pub struct Screen {
     clock: Clock,
-    live: bool,
-    drawn: Option<Moment>,
-    held: u32,
+    is_terminal: bool,
+    last_drawn: Option<Moment>,
+    passed: u32,
     failed: u32,
 }
 
 impl Screen {
     pub fn new(clock: &Clock) -> Self {
-        let live = std::io::stdout().is_terminal();
-        Self { clock: clock.clone(), live, drawn: None, held: 0, failed: 0 }
+        let is_terminal = std::io::stdout().is_terminal();
+        Self { clock: clock.clone(), is_terminal, last_drawn: None, passed: 0, failed: 0 }
     }
 
     pub fn title(&self, text: &str) {
-        say!("\n{}", text.if_supports_color(Stream::Stdout, |text| text.bold()));
+        outln!("\n{}", text.if_supports_color(Stream::Stdout, |text| text.bold()));
     }
 
     /// A labelled line.
     pub fn line(&self, label: &str, text: &str) {
         let label = format!("{label:<9}");
-        say!("  {} {text}", label.if_supports_color(Stream::Stdout, |label| label.dimmed()));
+        outln!("  {} {text}", label.if_supports_color(Stream::Stdout, |label| label.dimmed()));
     }
 
     /// A claim and whether it held.
-    pub fn check(&mut self, held: bool, claim: &str) {
-        if held {
-            self.held += 1;
-            say!("  {} {claim}", "✓".if_supports_color(Stream::Stdout, |mark| mark.green()));
+    pub fn check(&mut self, passed: bool, claim: &str) {
+        if passed {
+            self.passed += 1;
+            outln!("  {} {claim}", "✓".if_supports_color(Stream::Stdout, |mark| mark.green()));
         } else {
             self.failed += 1;
-            say!("  {} {claim}", "✗".if_supports_color(Stream::Stdout, |mark| mark.red()));
+            outln!("  {} {claim}", "✗".if_supports_color(Stream::Stdout, |mark| mark.red()));
         }
     }
 
     /// Claims that held, and that did not.
     pub fn tally(&self) -> (u32, u32) {
-        (self.held, self.failed)
+        (self.passed, self.failed)
     }
 
     /// Redraws the curve in place, at most twenty times a second, on a terminal only.
-    pub fn draw_live(&mut self, curve: &Curve) {
+    pub fn draw_live(&mut self, plot: &ResidualPlot) {
         let now = self.clock.now();
-        let due = self.drawn.is_none_or(|drawn| now.since(drawn) >= REDRAW);
-        if self.live && due {
-            self.redraw(curve);
-            self.drawn = Some(now);
+        let due = self.last_drawn.is_none_or(|last_drawn| now.since(last_drawn) >= REDRAW_INTERVAL);
+        if self.is_terminal && due {
+            self.redraw(plot);
+            self.last_drawn = Some(now);
         }
     }
 
     /// Draws the curve for the last time.
-    pub fn draw_last(&mut self, curve: &Curve) {
-        self.redraw(curve);
-        self.drawn = None;
+    pub fn draw_final(&mut self, plot: &ResidualPlot) {
+        self.redraw(plot);
+        self.last_drawn = None;
     }
 
-    fn redraw(&self, curve: &Curve) {
+    fn redraw(&self, plot: &ResidualPlot) {
         let mut text = String::new();
-        if self.drawn.is_some() {
-            text.push_str(&format!("\x1b[{}A\x1b[J", Curve::LINES));
+        if self.last_drawn.is_some() {
+            text.push_str(&format!("\x1b[{}A\x1b[J", ResidualPlot::LINES));
         }
-        for line in curve.render() {
+        for line in plot.render() {
             let line = line.if_supports_color(Stream::Stdout, |line| line.cyan()).to_string();
             text.push_str(&format!("  {line}\n"));
         }

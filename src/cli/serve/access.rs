@@ -8,7 +8,7 @@ use std::sync::Arc;
 use clap::Args;
 use rand::RngExt;
 
-use crate::http::access::{Authenticator, KeySource, Proxy};
+use crate::http::access::{Authenticator, KeySource, TrustedProxy};
 use crate::ids::NodeId;
 use crate::runtime::clock::Clock;
 use crate::runtime::entropy::Entropy;
@@ -26,11 +26,11 @@ pub struct AccessArguments {
     no_auth: bool,
     /// A proxy, or a network of them, whose X-Forwarded-For is believed. May be given several times, or with commas
     #[arg(long, value_name = "ADDRESS[/BITS]", env = "WEIR_TRUSTED_PROXY", value_delimiter = ',')]
-    pub trusted_proxy: Vec<Proxy>,
+    pub trusted_proxy: Vec<TrustedProxy>,
 }
 
 /// Shorter ones could be guessed.
-const KEY_BYTES_MIN: usize = 20;
+const MIN_KEY_BYTES: usize = 20;
 
 impl AccessArguments {
     /// Who lets callers in, where not everybody may do everything. `storage` is shared by all servers that know each
@@ -43,17 +43,17 @@ impl AccessArguments {
         let key = std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty());
         if self.no_auth {
             if key.is_some() {
-                complain!(
+                errln!(
                     "weir: warning: with --no-auth everybody may do everything, also without WEIR_KEY"
                 );
             }
             return Ok(None);
         }
-        if key.as_ref().is_some_and(|key| key.len() < KEY_BYTES_MIN) {
-            complain!(
-                "weir: WEIR_KEY has fewer than {KEY_BYTES_MIN} characters, which can be guessed"
+        if key.as_ref().is_some_and(|key| key.len() < MIN_KEY_BYTES) {
+            errln!(
+                "weir: WEIR_KEY has fewer than {MIN_KEY_BYTES} characters, which can be guessed"
             );
-            complain!("      `weir key --name me --permissions admin` makes a good one");
+            errln!("      `weir key --name me --permissions admin` makes a good one");
             return Err(ExitCode::from(2));
         }
         let source = KeySource { file: self.access.clone(), key };
@@ -61,26 +61,26 @@ impl AccessArguments {
             if bound.ip().is_loopback() {
                 return Ok(None);
             }
-            complain!(
+            errln!(
                 "weir: {bound} can be reached from outside this machine, and nobody is named who may use it"
             );
-            complain!("      make a key, and start with the file that it is in:");
-            complain!("        weir key --name me --permissions admin --add access.yaml");
-            complain!("        weir serve --bind {bound} --access access.yaml");
-            complain!("      or let everybody in with --no-auth");
+            errln!("      make a key, and start with the file that it is in:");
+            errln!("        weir key --name me --permissions admin --add access.yaml");
+            errln!("        weir serve --bind {bound} --access access.yaml");
+            errln!("      or let everybody in with --no-auth");
             return Err(ExitCode::from(2));
         }
-        let offered = Entropy::system(NodeId::default()).stream("links").random();
-        let secret = storage.map_or(Ok(offered), |storage| storage.share_secret(offered));
-        let secret = secret.map_err(|fault| {
-            complain!("weir: the store has no place for a secret: {fault}");
+        let candidate = Entropy::system(NodeId::default()).stream("links").random();
+        let secret = storage.map_or(Ok(candidate), |storage| storage.get_or_init_secret(candidate));
+        let secret = secret.map_err(|error| {
+            errln!("weir: the store has no place for a secret: {error}");
             ExitCode::from(2)
         })?;
         let authenticator = Authenticator::new(source, secret, Clock::system());
-        authenticator.map(|it| Some(Arc::new(it))).map_err(|fault| {
+        authenticator.map(|it| Some(Arc::new(it))).map_err(|error| {
             let file = self.access.as_deref().unwrap_or(Path::new("WEIR_KEY")).display();
-            complain!("weir: {file} does not say who may use the server: {fault}");
-            complain!(
+            errln!("weir: {file} does not say who may use the server: {error}");
+            errln!(
                 "      `weir key --name me --permissions admin --add access.yaml` makes such a file"
             );
             ExitCode::from(2)

@@ -8,12 +8,12 @@ use crate::policy::roster::Roster;
 use crate::protocol::agents::roster_from_json;
 
 /// Reads the list, or says what is wrong with it.
-pub fn read(path: &Path) -> Result<Arc<Roster>, ExitCode> {
+pub fn read_roster(path: &Path) -> Result<Arc<Roster>, ExitCode> {
     let text = std::fs::read(path).map_err(|error| error.to_string());
     let roster = text.and_then(|text| roster_from_json(&text).map_err(|problem| problem.detail));
-    roster.map(Arc::new).map_err(|fault| {
-        complain!("weir: the agents in {} cannot be used: {fault}", path.display());
-        complain!(r#"      write {{"agents": [{{"node_id": "NAME", "public_key": "64 hexadecimal digits"}}]}}"#);
+    roster.map(Arc::new).map_err(|error| {
+        errln!("weir: the agents in {} cannot be used: {error}", path.display());
+        errln!(r#"      write {{"agents": [{{"node_id": "NAME", "public_key": "64 hexadecimal digits"}}]}}"#);
         ExitCode::from(2)
     })
 }

@@ -5,34 +5,34 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::policy::invariants::Invariant;
-use crate::simulation::chronicle::Told;
+use crate::simulation::report::ReportData;
+use crate::simulation::runner::RunOutcome;
 use crate::simulation::scenario::Scenario;
-use crate::simulation::world::WorldOutcome;
 
-const PAGE: &str = include_str!("../../../dashboards/report.html");
+const TEMPLATE: &str = include_str!("../../../dashboards/report.html");
 
 /// Where the page expects what it shows.
-const PLACE: &str = "/*WORLD*/null";
+const PLACEHOLDER: &str = "/*REPORT*/null";
 
-pub fn page(
+pub fn render(
     scenario: &Scenario,
     path: &Path,
     seed: u64,
-    outcome: &WorldOutcome,
-    told: &Told,
+    outcome: &RunOutcome,
+    data: &ReportData,
 ) -> String {
     let violations = outcome.findings.violations.iter().map(|violation| {
         json!({
             "invariant": violation.invariant.code(),
-            "who": violation.who,
+            "source": violation.source,
             "detail": violation.detail,
         })
     });
     let invariants = Invariant::ALL.map(|invariant| {
-        let looks = outcome.findings.looks.get(&invariant).copied().unwrap_or(0);
-        json!({ "code": invariant.code(), "sentence": invariant.sentence(), "looks": looks })
+        let checks = outcome.findings.check_counts.get(&invariant).copied().unwrap_or(0);
+        json!({ "code": invariant.code(), "description": invariant.description(), "checks": checks })
     });
-    let world = json!({
+    let report = json!({
         "name": scenario.name,
         "command": format!("weir simulate {} --seed {seed}", path.display()),
         "seed": seed,
@@ -42,13 +42,13 @@ pub fn page(
         "trace": blake3::hash(outcome.trace.as_bytes()).to_hex()[..16],
         "violations": violations.collect::<Vec<_>>(),
         "invariants": invariants,
-        "told": told,
+        "data": data,
     });
-    filled(&world)
+    fill_template(&report)
 }
 
 /// The page that shows this.
-pub(in crate::cli) fn filled(world: &serde_json::Value) -> String {
+pub(in crate::cli) fn fill_template(report: &serde_json::Value) -> String {
     // Inside of a script nothing may look like its end.
-    PAGE.replacen(PLACE, &world.to_string().replace('<', "\\u003c"), 1)
+    TEMPLATE.replacen(PLACEHOLDER, &report.to_string().replace('<', "\\u003c"), 1)
 }

@@ -10,29 +10,29 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 
-use crate::cli::simulate::{coverage, describe, is_sound};
-use crate::cli::text::{grouped, seconds};
+use crate::cli::simulate::{coverage, describe_violation, has_passed};
+use crate::cli::text::{format_count, format_duration};
 use crate::policy::invariants::Invariant;
 use crate::runtime::clock::Clock;
 use crate::simulation::faults::FaultKind;
-use crate::simulation::machine::Strikes;
+use crate::simulation::machine::FaultStats;
 use crate::simulation::minimize::minimize;
+use crate::simulation::runner::{self, RunError, RunOutcome};
 use crate::simulation::scenario::Scenario;
-use crate::simulation::world::{self, WorldError, WorldOutcome};
 
 /// From the first to the last, both included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seeds {
+pub struct SeedRange {
     first: u64,
     last: u64,
 }
 
-impl std::str::FromStr for Seeds {
+impl std::str::FromStr for SeedRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let ends = text.split_once("..").map(|(first, last)| (first.parse(), last.parse()));
-        match ends {
+        let bounds = text.split_once("..").map(|(first, last)| (first.parse(), last.parse()));
+        match bounds {
             Some((Ok(first), Ok(last))) if first <= last => Ok(Self { first, last }),
             _ => Err("expected the first and the last seed, such as `1..500`".to_owned()),
         }
@@ -40,45 +40,46 @@ impl std::str::FromStr for Seeds {
 }
 
 /// One world in so many is run twice, to see whether it repeats.
-const REPEATED: u64 = 16;
+const DETERMINISM_CHECK_EVERY: u64 = 16;
 
 /// Seeds of which more is told than their number.
-const TOLD_MAX: usize = 5;
+const MAX_REPORTED_SEEDS: usize = 5;
 
 /// What came of all worlds.
 #[derive(Default)]
-struct Found {
-    worlds: usize,
+struct SweepSummary {
+    runs: usize,
     simulated: Duration,
-    faults: BTreeMap<FaultKind, Strikes>,
-    looks: BTreeMap<Invariant, u64>,
+    faults: BTreeMap<FaultKind, FaultStats>,
+    checks: BTreeMap<Invariant, u64>,
     /// By seed, what did not hold.
-    unsound: BTreeMap<u64, String>,
+    failures: BTreeMap<u64, String>,
 }
 
-impl Found {
-    fn of(seed: u64, outcome: &WorldOutcome) -> Self {
-        let told: Vec<String> = outcome.findings.violations.iter().map(describe).collect();
-        let unsound = (!is_sound(outcome)).then(|| (seed, told.join("\n")));
+impl SweepSummary {
+    fn from_outcome(seed: u64, outcome: &RunOutcome) -> Self {
+        let violations: Vec<String> =
+            outcome.findings.violations.iter().map(describe_violation).collect();
+        let failures = (!has_passed(outcome)).then(|| (seed, violations.join("\n")));
         Self {
-            worlds: 1,
+            runs: 1,
             simulated: outcome.elapsed,
             faults: outcome.faults.clone(),
-            looks: outcome.findings.looks.clone(),
-            unsound: unsound.into_iter().collect(),
+            checks: outcome.findings.check_counts.clone(),
+            failures: failures.into_iter().collect(),
         }
     }
 
-    fn and(mut self, other: Self) -> Self {
-        self.worlds += other.worlds;
+    fn merge(mut self, other: Self) -> Self {
+        self.runs += other.runs;
         self.simulated += other.simulated;
         for (kind, strikes) in other.faults {
-            self.faults.entry(kind).or_default().add(strikes);
+            self.faults.entry(kind).or_default().merge(strikes);
         }
-        for (invariant, times) in other.looks {
-            *self.looks.entry(invariant).or_default() += times;
+        for (invariant, count) in other.checks {
+            *self.checks.entry(invariant).or_default() += count;
         }
-        self.unsound.extend(other.unsound);
+        self.failures.extend(other.failures);
         self
     }
 }
@@ -87,73 +88,77 @@ impl Found {
 ///
 /// # Errors
 /// A world cannot be built.
-pub fn run(scenario: &Scenario, path: &Path, seeds: Seeds) -> Result<bool, String> {
-    let Seeds { first, last } = seeds;
+pub fn run(scenario: &Scenario, path: &Path, seeds: SeedRange) -> Result<bool, String> {
+    let SeedRange { first, last } = seeds;
     let bar = ProgressBar::new((last - first).saturating_add(1)).with_style(
         ProgressStyle::with_template("{bar:40} {pos} of {len} worlds, {per_sec}, {eta} left")
             .expect("the template is sound"),
     );
     let clock = Clock::system();
     let started = clock.now();
-    let found = (first..=last)
+    let summary = (first..=last)
         .into_par_iter()
         .map(|seed| {
-            let mut outcome = world::run(scenario, seed)?;
-            if (seed - first).is_multiple_of(REPEATED) {
-                outcome = outcome.and_again(&world::run(scenario, seed)?);
+            let mut outcome = runner::run(scenario, seed)?;
+            if (seed - first).is_multiple_of(DETERMINISM_CHECK_EVERY) {
+                outcome = outcome.check_determinism(&runner::run(scenario, seed)?);
             }
             bar.inc(1);
-            Ok(Found::of(seed, &outcome))
+            Ok(SweepSummary::from_outcome(seed, &outcome))
         })
-        .try_reduce(Found::default, |one, other| Ok::<_, WorldError>(one.and(other)))
+        .try_reduce(SweepSummary::default, |one, other| Ok::<_, RunError>(one.merge(other)))
         .map_err(|error| format!("{}: {error}", path.display()))?;
     bar.finish_and_clear();
-    let took = clock.now().since(started);
-    say!(
+    let elapsed = clock.now().since(started);
+    outln!(
         "{}: {} worlds, {} of simulated time in {}",
         scenario.name,
-        grouped(found.worlds),
-        seconds(found.simulated),
-        seconds(took)
+        format_count(summary.runs),
+        format_duration(summary.simulated),
+        format_duration(elapsed)
     );
-    say!("{}\n{}", coverage::of_faults(&found.faults), coverage::of_invariants(&found.looks));
+    outln!(
+        "{}\n{}",
+        coverage::fault_table(&summary.faults),
+        coverage::invariant_table(&summary.checks)
+    );
     let missing: Vec<&str> = scenario
         .fault_kinds()
-        .difference(&found.faults.keys().copied().collect::<BTreeSet<_>>())
+        .difference(&summary.faults.keys().copied().collect::<BTreeSet<_>>())
         .map(|kind| kind.as_str())
         .collect();
     if !missing.is_empty() {
-        say!("  never struck: {}; nothing was found out about them", missing.join(", "));
+        outln!("  never struck: {}; nothing was found out about them", missing.join(", "));
     }
-    if !found.unsound.is_empty() {
-        say!("  something did not hold in {} of them:", grouped(found.unsound.len()));
+    if !summary.failures.is_empty() {
+        outln!("  something did not hold in {} of them:", format_count(summary.failures.len()));
     }
-    for (seed, told) in found.unsound.iter().take(TOLD_MAX) {
-        say!("\nseed {seed}: weir simulate {} --seed {seed}\n{told}", path.display());
+    for (seed, violations) in summary.failures.iter().take(MAX_REPORTED_SEEDS) {
+        outln!("\nseed {seed}: weir simulate {} --seed {seed}\n{violations}", path.display());
     }
-    if let Some((&seed, _)) = found.unsound.first_key_value() {
-        tell_smallest(scenario, path, seed)?;
+    if let Some((&seed, _)) = summary.failures.first_key_value() {
+        write_minimized(scenario, path, seed)?;
     }
-    let is_sound = found.unsound.is_empty() && missing.is_empty();
-    if is_sound {
-        say!("All that must hold did, in all of the {} worlds.", grouped(found.worlds));
+    let passed = summary.failures.is_empty() && missing.is_empty();
+    if passed {
+        outln!("All that must hold did, in all of the {} worlds.", format_count(summary.runs));
     }
-    Ok(is_sound)
+    Ok(passed)
 }
 
 /// Looks for the smallest world in which the same does not hold, and writes it to the working directory.
-fn tell_smallest(scenario: &Scenario, path: &Path, seed: u64) -> Result<(), String> {
+fn write_minimized(scenario: &Scenario, path: &Path, seed: u64) -> Result<(), String> {
     let minimal = minimize(scenario, seed, None).map_err(|error| error.to_string())?;
     // What hung on the time that the first run took need not come again.
     let Some(minimal) = minimal else { return Ok(()) };
     let stem = path.file_stem().map_or("scenario".into(), |stem| stem.to_string_lossy());
     let file = format!("{stem}.seed-{seed}.yaml");
-    let text = format!("# {}\n{}", minimal.story(), minimal.scenario.to_yaml());
+    let text = format!("# {}\n{}", minimal.summary(), minimal.scenario.to_yaml());
     fs::write(&file, text).map_err(|error| format!("{file}: {error}"))?;
-    say!(
+    outln!(
         "\nThe smallest world of {} in which this happens: weir simulate {file} --seed {seed}\n{}",
-        grouped(minimal.worlds),
-        minimal.story()
+        format_count(minimal.runs),
+        minimal.summary()
     );
     Ok(())
 }

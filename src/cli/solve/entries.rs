@@ -4,163 +4,172 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use weir_solver::advanced::entries::{Accuracy, BoundKind, EntryAnswer, EntryEnd, InquiryOptions};
+use weir_solver::advanced::entries::{
+    AccuracyTarget, BoundKind, EntryOptions, EntryOutcome, EntryResult,
+};
 
-use crate::cli::solve::{BadInput, SolveArguments};
-use crate::cli::text::{grouped, seconds};
-use crate::cli::{Form, fail};
+use crate::cli::solve::{InputError, SolveArguments};
+use crate::cli::text::{format_count, format_duration};
+use crate::cli::{OutputFormat, fail};
 use crate::protocol::entries::{
-    AnswerGround, ENTRIES_MAX, EntriesAnswer, EntriesOptions, ask, to_json,
+    ComputedEntries, EntriesOptions, EntriesSource, MAX_ENTRIES, compute, to_json,
 };
 use crate::protocol::warning::Warning;
 use crate::runtime::clock::Clock;
 use crate::runtime::system_files::{RhsSource, read_system};
 
 /// A part of an entry.
-pub fn part(text: &str) -> Result<f64, String> {
-    number(text, "a number above 0 and below 1", |value| value > 0.0 && value < 1.0)
+pub fn parse_relative_accuracy(text: &str) -> Result<f64, String> {
+    parse_number(text, "a number above 0 and below 1", |value| value > 0.0 && value < 1.0)
 }
 
 /// An absolute accuracy.
-pub fn size(text: &str) -> Result<f64, String> {
-    number(text, "a number above 0", |value| value > 0.0 && value.is_finite())
+pub fn parse_absolute_accuracy(text: &str) -> Result<f64, String> {
+    parse_number(text, "a number above 0", |value| value > 0.0 && value.is_finite())
 }
 
 /// A probability.
-pub fn confidence(text: &str) -> Result<f64, String> {
-    number(text, "a number from 0.5 to below 1", |value| (0.5..1.0).contains(&value))
+pub fn parse_confidence(text: &str) -> Result<f64, String> {
+    parse_number(text, "a number from 0.5 to below 1", |value| (0.5..1.0).contains(&value))
 }
 
-fn number(text: &str, expected: &str, is_good: impl Fn(f64) -> bool) -> Result<f64, String> {
-    let value = text.parse().ok().filter(|value| is_good(*value));
+fn parse_number(text: &str, expected: &str, is_valid: impl Fn(f64) -> bool) -> Result<f64, String> {
+    let value = text.parse().ok().filter(|value| is_valid(*value));
     value.ok_or_else(|| format!("expected {expected}"))
 }
 
 /// Exit code 0 when every entry is as close as was asked, 1 when not.
 pub fn run(arguments: &SolveArguments) -> ExitCode {
-    match answer(arguments) {
-        Ok(answer) => {
+    match query_entries(arguments) {
+        Ok(response) => {
             let text = match arguments.json {
-                true => String::from_utf8(to_json(&answer)).expect("JSON is UTF-8"),
-                false => to_text(&answer),
+                true => String::from_utf8(to_json(&response)).expect("JSON is UTF-8"),
+                false => to_text(&response),
             };
-            say!("{text}");
-            ExitCode::from(u8::from(!answer.is_reached()))
+            outln!("{text}");
+            ExitCode::from(u8::from(!response.is_accuracy_reached()))
         }
-        Err(fault @ BadInput::Unanswerable(_)) => {
-            fail(Form::of(arguments.json), &fault);
+        Err(error @ InputError::EntryQuery(_)) => {
+            fail(OutputFormat::from_json_flag(arguments.json), &error);
             ExitCode::from(1)
         }
-        Err(bad_input) => fail(Form::of(arguments.json), &bad_input),
+        Err(error) => fail(OutputFormat::from_json_flag(arguments.json), &error),
     }
 }
 
-fn answer(arguments: &SolveArguments) -> Result<EntriesAnswer, BadInput> {
+fn query_entries(arguments: &SolveArguments) -> Result<ComputedEntries, InputError> {
     let entries = &arguments.entries.entries;
-    if entries.len() > ENTRIES_MAX {
-        return Err(BadInput::TooManyEntries { most: ENTRIES_MAX, found: entries.len() });
+    if entries.len() > MAX_ENTRIES {
+        return Err(InputError::TooManyEntries { max: MAX_ENTRIES, found: entries.len() });
     }
-    arguments.check_standard_input()?;
+    arguments.check_stdin()?;
     if arguments.is_network() {
-        return Err(BadInput::EntriesOfNetwork);
+        return Err(InputError::EntriesWithNetwork);
     }
     let clock = Clock::system();
     let (system, rhs) = read_system(&arguments.matrix, arguments.rhs.as_deref())?;
     let order = system.order();
     if let Some(&entry) = entries.iter().find(|entry| **entry >= order) {
-        return Err(BadInput::NoSuchEntry { entry, order });
+        return Err(InputError::NoSuchEntry { entry, order });
     }
     let started = clock.now();
     let elapsed = || clock.now().since(started);
     let options = options(arguments);
-    let mut answer =
-        ask(system, entries, &options, &elapsed, &|| true).map_err(BadInput::Unanswerable)?;
+    let mut query_entries =
+        compute(system, entries, &options, &elapsed, &|| true).map_err(InputError::EntryQuery)?;
     if let RhsSource::Ones = rhs {
         let detail = "no right-hand side was given, and none lies beside the matrix: b is all ones";
-        answer.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
+        query_entries.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
     }
-    Ok(answer)
+    Ok(query_entries)
 }
 
 fn options(arguments: &SolveArguments) -> EntriesOptions {
-    let asked = &arguments.entries;
-    let inquiry = InquiryOptions {
-        accuracy: match asked.absolute_accuracy {
-            Some(accuracy) => Accuracy::Absolute(accuracy),
-            None => Accuracy::Relative(asked.accuracy),
+    let flags = &arguments.entries;
+    let query = EntryOptions {
+        accuracy: match flags.absolute_accuracy {
+            Some(accuracy) => AccuracyTarget::Absolute(accuracy),
+            None => AccuracyTarget::Relative(flags.accuracy),
         },
-        failure: asked.confidence.map_or(0.0, |confidence| 1.0 - confidence),
-        seed: asked.seed,
-        entries_max: asked.max_touched_entries.unwrap_or(u64::MAX),
+        failure_probability: flags.confidence.map_or(0.0, |confidence| 1.0 - confidence),
+        seed: flags.seed,
+        max_entries: flags.max_touched_entries.unwrap_or(u64::MAX),
         max_memory_bytes: arguments.options.memory_limit.saturating_mul(1 << 20),
     };
-    EntriesOptions { inquiry, time_budget: arguments.options.time_budget.unwrap_or(Duration::MAX) }
+    EntriesOptions {
+        solver: query,
+        time_budget: arguments.options.time_budget.unwrap_or(Duration::MAX),
+    }
 }
 
 /// The lines for people, without a closing line break.
-fn to_text(answer: &EntriesAnswer) -> String {
+fn to_text(response: &ComputedEntries) -> String {
     let mut text = String::new();
     let mut line = |label: &str, value: &str| {
         writeln!(text, "{label:<17}{value}").expect("writing to a string does not fail");
     };
     line(
         "system",
-        &format!("{} unknowns, {} entries", grouped(answer.unknowns), grouped(answer.nonzeros)),
+        &format!(
+            "{} unknowns, {} entries",
+            format_count(response.unknowns),
+            format_count(response.nonzeros)
+        ),
     );
-    if let AnswerGround::System { set_up, .. } = &answer.ground {
-        line("", &set_up.finding);
+    if let EntriesSource::System { setup, .. } = &response.source {
+        line("", &setup.description);
     }
-    for (entry, took) in &answer.entries {
+    for (entry, elapsed) in &response.entries {
         line(&format!("x[{}]", entry.entry), &value_line(entry));
-        line("", &work_line(entry, *took));
+        line("", &work_line(entry, *elapsed));
         entry.reasons.iter().for_each(|reason| line("", reason));
     }
-    for warning in &answer.warnings {
+    for warning in &response.warnings {
         line("note", &warning.detail);
     }
-    line("time", &seconds(answer.took));
+    line("time", &format_duration(response.elapsed));
     text.truncate(text.trim_end().len());
     text
 }
 
-fn work_line(entry: &EntryAnswer, took: Duration) -> String {
-    let counted = |count: u64| grouped(usize::try_from(count).unwrap_or(usize::MAX));
-    let touched = counted(entry.touched_entries);
-    let mut pieces = vec![format!("{}: {touched} entries touched", entry.method.as_str())];
-    for (count, what) in [(entry.pushes, "pushes"), (entry.walks, "walks")] {
+fn work_line(entry: &EntryResult, elapsed: Duration) -> String {
+    let format_total = |count: u64| format_count(usize::try_from(count).unwrap_or(usize::MAX));
+    let touched = format_total(entry.touched_entries);
+    let mut parts = vec![format!("{}: {touched} entries touched", entry.method.as_str())];
+    for (count, label) in [(entry.pushes, "pushes"), (entry.walks, "walks")] {
         if count > 0 {
-            pieces.push(format!("{} {what}", counted(count)));
+            parts.push(format!("{} {label}", format_total(count)));
         }
     }
-    pieces.push(seconds(took));
-    pieces.join(" · ")
+    parts.push(format_duration(elapsed));
+    parts.join(" · ")
 }
 
-fn value_line(entry: &EntryAnswer) -> String {
+fn value_line(entry: &EntryResult) -> String {
     let Some(value) = entry.value else {
-        return format!("unknown: {}", ended(entry.end));
+        return format!("unknown: {}", describe_end(entry.outcome));
     };
     let bound = match entry.kind {
         BoundKind::None => "nothing is known of its error".to_owned(),
         BoundKind::Proven => format!("within {:.1e}, proven", entry.bound),
         BoundKind::Estimated => format!("within about {:.1e}, estimated", entry.bound),
         BoundKind::Probabilistic => {
-            let percent = 100.0 * (1.0 - entry.failure);
+            let percent = 100.0 * (1.0 - entry.failure_probability);
             format!("within {:.1e} with a probability of {percent} %", entry.bound)
         }
     };
-    match entry.end {
-        EntryEnd::Reached => format!("{value:.15e}  {bound}"),
-        end => format!("{value:.15e}  {bound}; NOT as close as asked: {}", ended(end)),
+    match entry.outcome {
+        EntryOutcome::Reached => format!("{value:.15e}  {bound}"),
+        end => format!("{value:.15e}  {bound}; NOT as close as asked: {}", describe_end(end)),
     }
 }
 
-fn ended(end: EntryEnd) -> &'static str {
+fn describe_end(end: EntryOutcome) -> &'static str {
     match end {
-        EntryEnd::Reached => "as close as asked",
-        EntryEnd::OverBudget => "the budget of touched entries is spent",
-        EntryEnd::OutOfTime => "the time budget is spent",
-        EntryEnd::PrecisionLimit => "rounding stands against it",
-        EntryEnd::Unknown => "nothing bounds the error",
+        EntryOutcome::Reached => "as close as asked",
+        EntryOutcome::OverBudget => "the budget of touched entries is spent",
+        EntryOutcome::OutOfTime => "the time budget is spent",
+        EntryOutcome::PrecisionLimit => "rounding stands against it",
+        EntryOutcome::Unknown => "nothing bounds the error",
     }
 }

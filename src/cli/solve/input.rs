@@ -8,7 +8,7 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::{Options, Undetermined, solve};
 
 use crate::cli::solve::report::Potential;
-use crate::cli::solve::{BadInput, SolveArguments};
+use crate::cli::solve::{InputError, SolveArguments};
 use crate::runtime::system_files::{RhsSource, read_system};
 
 #[derive(Debug, Args)]
@@ -51,7 +51,7 @@ pub struct Network {
 }
 
 /// Each correction brings at least five digits.
-const CORRECTIONS_MAX: usize = 4;
+const MAX_REFINEMENTS: usize = 4;
 
 impl SolveArguments {
     /// Whether the matrix is to be made from a table of edges.
@@ -59,59 +59,60 @@ impl SolveArguments {
         is_csv(&self.matrix)
     }
 
-    pub(super) fn read_input(&self) -> Result<Input, BadInput> {
+    pub(super) fn read_input(&self) -> Result<Input, InputError> {
         let NetworkArguments { ground, inject } = &self.network;
         if !self.is_network() {
             if !ground.is_empty() || !inject.is_empty() {
-                return Err(BadInput::NoNetwork { path: self.matrix.clone() });
+                return Err(InputError::NotANetwork { path: self.matrix.clone() });
             }
             let (system, rhs) = read_system(&self.matrix, self.rhs.as_deref())?;
             return Ok(Input { system, rhs, network: None });
         }
         if self.rhs.is_some() {
-            return Err(BadInput::RhsOfNetwork);
+            return Err(InputError::RhsWithNetwork);
         }
         if inject.is_empty() {
-            return Err(BadInput::NothingInjected);
+            return Err(InputError::NoInjection);
         }
-        let of_table = |source| BadInput::Network { path: self.matrix.clone(), source };
-        let table = EdgeTable::open(&self.matrix).map_err(of_table)?;
-        let made = table.system(ground, inject).map_err(of_table)?;
-        let network = Network { table, system: made.system.clone(), unknowns: made.unknowns };
+        let table_error = |source| InputError::Network { path: self.matrix.clone(), source };
+        let table = EdgeTable::open(&self.matrix).map_err(table_error)?;
+        let assembled = table.to_system(ground, inject).map_err(table_error)?;
+        let network =
+            Network { table, system: assembled.system.clone(), unknowns: assembled.unknowns };
         let rhs = RhsSource::Injections(inject.len());
-        Ok(Input { system: made.system, rhs, network: Some(network) })
+        Ok(Input { system: assembled.system, rhs, network: Some(network) })
     }
 }
 
 impl Network {
     /// What is not determined, by the names of its nodes, and what would hold them.
-    pub fn told(&self, undetermined: &Undetermined) -> (String, String) {
-        let name = |unknown: u32| self.name_of(unknown).to_owned();
+    pub fn describe_undetermined(&self, undetermined: &Undetermined) -> (String, String) {
+        let name = |unknown: u32| self.node_name(unknown).to_owned();
         let node = name(undetermined.col);
-        let is_plain =
-            node.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter));
+        let is_plain = node.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
         let node = if is_plain { node } else { format!("'{node}'") };
         let hint = format!("hold a node of that part at 0, such as with --ground {node}");
-        (undetermined.told(name), hint)
+        (undetermined.describe(name), hint)
     }
 
-    fn name_of(&self, unknown: u32) -> &str {
-        let mut named = self.unknowns.iter().zip(&self.table.nodes);
-        named.find(|(other, _)| **other == Some(unknown)).map_or("", |(_, node)| node)
+    fn node_name(&self, unknown: u32) -> &str {
+        let mut nodes = self.unknowns.iter().zip(&self.table.nodes);
+        nodes.find(|(other, _)| **other == Some(unknown)).map_or("", |(_, node)| node)
     }
 
     /// Corrects what the matrix has lost where resistances are of very different size: what flows along the edges tells by
     /// how much `x` is off. Returns the size of the last correction, if one was made.
-    pub fn correct(&self, x: &mut [f64]) -> Option<f64> {
+    pub fn refine(&self, x: &mut [f64]) -> Option<f64> {
         let mut last = None;
-        for _ in 0..CORRECTIONS_MAX {
-            if !self.table.is_uneven() || last.is_some_and(|size| size <= 1e-14 * largest(x)) {
+        for _ in 0..MAX_REFINEMENTS {
+            if !self.table.is_badly_scaled() || last.is_some_and(|size| size <= 1e-14 * max_norm(x))
+            {
                 break;
             }
-            let surplus = self.table.surplus(&self.unknowns, self.system.rhs(), x);
-            let correction = solve(self.system.matrix(), surplus, Options::default()).ok()?.x;
+            let residual = self.table.residual(&self.unknowns, self.system.rhs(), x);
+            let correction = solve(self.system.matrix(), residual, Options::default()).ok()?.x;
             x.iter_mut().zip(&correction).for_each(|(x, correction)| *x += correction);
-            last = Some(largest(&correction));
+            last = Some(max_norm(&correction));
         }
         last
     }
@@ -120,13 +121,13 @@ impl Network {
     pub fn potentials(self, x: &[f64]) -> Vec<Potential> {
         let unknowns = self.unknowns.into_iter();
         let potentials = unknowns.map(|unknown| unknown.map_or(0.0, |unknown| x[unknown as usize]));
-        let named = self.table.nodes.into_iter().zip(potentials);
-        named.map(|(node, potential)| Potential { node, potential }).collect()
+        let nodes = self.table.nodes.into_iter().zip(potentials);
+        nodes.map(|(node, potential)| Potential { node, potential }).collect()
     }
 }
 
-fn largest(x: &[f64]) -> f64 {
-    x.iter().fold(0.0, |largest, value| largest.max(value.abs()))
+fn max_norm(x: &[f64]) -> f64 {
+    x.iter().fold(0.0, |max_norm, value| max_norm.max(value.abs()))
 }
 
 pub fn is_csv(path: &Path) -> bool {

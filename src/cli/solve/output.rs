@@ -5,29 +5,29 @@ use std::path::Path;
 
 use weir_formats::{matrix_market, numpy};
 
-use crate::cli::solve::BadInput;
+use crate::cli::solve::InputError;
 use crate::cli::solve::input::is_csv;
 use crate::cli::solve::report::Report;
 
 /// Found out before the work rather than after it.
-pub fn check_writable(path: &Path) -> Result<(), BadInput> {
-    let failed = |source: io::Error| BadInput::Output { path: path.to_owned(), source };
+pub fn check_writable(path: &Path) -> Result<(), InputError> {
+    let output_error = |source: io::Error| InputError::Output { path: path.to_owned(), source };
     if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("npz")) {
-        let instead = "x is one vector: name a file that ends in .npy";
-        return Err(failed(io::Error::new(io::ErrorKind::InvalidInput, instead)));
+        let hint = "x is one vector: name a file that ends in .npy";
+        return Err(output_error(io::Error::new(io::ErrorKind::InvalidInput, hint)));
     }
     if path.is_dir() {
-        return Err(failed(io::ErrorKind::IsADirectory.into()));
+        return Err(output_error(io::ErrorKind::IsADirectory.into()));
     }
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    match parent.unwrap_or(Path::new(".")).metadata().map_err(failed)?.is_dir() {
+    match parent.unwrap_or(Path::new(".")).metadata().map_err(output_error)?.is_dir() {
         true => Ok(()),
-        false => Err(failed(io::ErrorKind::NotADirectory.into())),
+        false => Err(output_error(io::ErrorKind::NotADirectory.into())),
     }
 }
 
 /// Writes `x` as a Matrix Market array, for `.npy` as NumPy's, for `.csv` as a table of nodes or unknowns.
-pub fn write_solution(path: &Path, report: &Report, x: &[f64]) -> Result<(), BadInput> {
+pub fn write_solution(path: &Path, report: &Report, x: &[f64]) -> Result<(), InputError> {
     let write = |output: &mut dyn Write| {
         let mut buffered = BufWriter::with_capacity(1 << 16, output);
         let extension = path.extension().map(|extension| extension.to_ascii_lowercase());
@@ -44,7 +44,7 @@ pub fn write_solution(path: &Path, report: &Report, x: &[f64]) -> Result<(), Bad
         true => write(&mut io::stdout().lock()),
         false => std::fs::File::create(path).and_then(|mut file| write(&mut file)),
     };
-    written.map_err(|source| BadInput::Output { path: path.to_owned(), source })
+    written.map_err(|source| InputError::Output { path: path.to_owned(), source })
 }
 
 fn write_table(output: &mut impl Write, report: &Report, x: &[f64]) -> io::Result<()> {

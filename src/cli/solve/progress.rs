@@ -8,13 +8,13 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use weir_solver::Solver;
 use weir_solver::advanced::{MethodSwitch, Preparation, Progress, SolverExt};
 
-use crate::cli::solve::drive::Watcher;
-use crate::policy::convergence::{Convergence, Measured};
+use crate::cli::solve::driver::Observer;
+use crate::policy::convergence::{ConvergenceTracker, Measurement};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 
 const TICKS: u64 = 1_000;
-const REDRAW: Duration = Duration::from_millis(50);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Decades of residual between where a solve starts and where it has converged.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -29,13 +29,13 @@ impl Decades {
     }
 
     /// The share of the way that `residual_norm` has come, in [0, 1].
-    pub fn share(&self, residual_norm: f64) -> f64 {
+    pub fn fraction(&self, residual_norm: f64) -> f64 {
         if residual_norm.is_nan() {
             return 0.0;
         }
         // A residual that was below the tolerance from the start leaves no way to go.
-        let share = (self.start - residual_norm.log10()) / (self.start - self.target);
-        if share.is_nan() { 1.0 } else { share.clamp(0.0, 1.0) }
+        let fraction = (self.start - residual_norm.log10()) / (self.start - self.target);
+        if fraction.is_nan() { 1.0 } else { fraction.clamp(0.0, 1.0) }
     }
 }
 
@@ -43,10 +43,10 @@ impl Decades {
 pub struct ProgressDisplay {
     bar: ProgressBar,
     decades: Decades,
-    convergence: Convergence,
-    relative_to: f64,
+    convergence: ConvergenceTracker,
+    rhs_norm: f64,
     clock: Clock,
-    drawn: Moment,
+    last_drawn: Moment,
 }
 
 impl ProgressDisplay {
@@ -54,8 +54,8 @@ impl ProgressDisplay {
     pub fn start(solver: &mut Solver, clock: &Clock) -> Self {
         let residual_norm = solver.residual_norm();
         let threshold = solver.residual_threshold();
-        let mut convergence = Convergence::new(threshold);
-        convergence.observe(Measured::of(0, residual_norm));
+        let mut convergence = ConvergenceTracker::new(threshold);
+        convergence.observe(Measurement::new(0, residual_norm));
         let bar = match std::io::stderr().is_terminal() {
             true => ProgressBar::with_draw_target(Some(TICKS), ProgressDrawTarget::stderr()),
             false => ProgressBar::hidden(),
@@ -67,9 +67,9 @@ impl ProgressDisplay {
             bar,
             decades: Decades::new(residual_norm, threshold),
             convergence,
-            relative_to: solver.rhs_norm(),
+            rhs_norm: solver.rhs_norm(),
             clock: clock.clone(),
-            drawn: clock.now(),
+            last_drawn: clock.now(),
         }
     }
 
@@ -79,29 +79,32 @@ impl ProgressDisplay {
     }
 }
 
-impl Watcher for ProgressDisplay {
-    fn prepared(&mut self, preparation: &Preparation) {
+impl Observer for ProgressDisplay {
+    fn on_setup(&mut self, preparation: &Preparation) {
         self.bar.set_message(preparation.description.clone());
     }
 
-    fn iterated(&mut self, progress: Progress) {
+    fn on_iteration(&mut self, progress: Progress) {
         let now = self.clock.now();
-        if self.bar.is_hidden() || now.since(self.drawn) < REDRAW {
+        if self.bar.is_hidden() || now.since(self.last_drawn) < REDRAW_INTERVAL {
             return;
         }
-        self.drawn = now;
-        let rate =
-            self.convergence.observe(Measured::of(progress.iteration, progress.residual_norm)).rate;
+        self.last_drawn = now;
+        let rate = self
+            .convergence
+            .observe(Measurement::new(progress.iteration, progress.residual_norm))
+            .rate;
         let rate = rate.map_or(String::new(), |rate| format!(", ×{rate:.3}"));
-        let relative = progress.residual_norm / self.relative_to;
-        self.bar.set_position((self.decades.share(progress.residual_norm) * TICKS as f64) as u64);
+        let relative = progress.residual_norm / self.rhs_norm;
+        self.bar
+            .set_position((self.decades.fraction(progress.residual_norm) * TICKS as f64) as u64);
         self.bar.set_message(format!(
             "iteration {}, residual {relative:.1e}{rate}",
             progress.iteration
         ));
     }
 
-    fn switched(&mut self, switch: &MethodSwitch) {
+    fn on_switch(&mut self, switch: &MethodSwitch) {
         self.bar.println(format!("{} → {}: {}", switch.from, switch.to, switch.reason));
     }
 }
@@ -117,18 +120,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bar_counts_decades_and_stays_within_its_ends() {
+    fn progress_is_logarithmic_and_clamped() {
         let decades = Decades::new(1e2, 1e-6);
-        for (residual_norm, share) in
+        for (residual_norm, fraction) in
             [(1e2, 0.0), (1e-2, 0.5), (1e-6, 1.0), (1e9, 0.0), (0.0, 1.0), (f64::NAN, 0.0)]
         {
-            let found = decades.share(residual_norm);
-            assert!((found - share).abs() < 1e-12, "{residual_norm:e}: {found}");
+            let found = decades.fraction(residual_norm);
+            assert!((found - fraction).abs() < 1e-12, "{residual_norm:e}: {found}");
         }
     }
 
     #[test]
-    fn a_solve_that_starts_at_its_goal_is_all_done() {
-        assert_eq!(Decades::new(0.0, 0.0).share(0.0), 1.0);
+    fn already_converged_solve_is_complete() {
+        assert_eq!(Decades::new(0.0, 0.0).fraction(0.0), 1.0);
     }
 }

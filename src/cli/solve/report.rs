@@ -9,11 +9,11 @@ use owo_colors::{AnsiColors, OwoColorize, Stream};
 use serde::Serialize;
 use weir_solver::advanced::analysis::{Analysis, Definiteness, DominanceKind};
 use weir_solver::advanced::{LinearSystem, MethodSwitch, SolverExt};
-use weir_solver::{BoundKind, Error, Options, Solver, StatedBound, Undetermined};
+use weir_solver::{BoundKind, Error, ErrorBound, Options, Solver, Undetermined};
 
-use crate::cli::solve::drive::{Driven, Ending};
+use crate::cli::solve::driver::{EndReason, RunOutcome};
 use crate::cli::solve::input::Network;
-use crate::cli::text::{grouped, seconds, significant, table};
+use crate::cli::text::{format_count, format_duration, format_float, table};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::system_files::RhsSource;
@@ -62,23 +62,23 @@ struct Seconds {
 }
 
 /// Nodes of a network that the lines for people name.
-const NODES_TOLD_MAX: usize = 40;
+const MAX_PRINTED_NODES: usize = 40;
 
 /// Parts of a singular system that the lines for people name.
-const PARTS_TOLD_MAX: usize = 5;
+const MAX_PRINTED_COMPONENTS: usize = 5;
 
 /// What is known of `‖x* − x‖∞`, as in every answer of weir.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-struct Bound {
+struct BoundReport {
     kind: &'static str,
     absolute: Option<f64>,
     /// Against `‖x*‖∞`.
     relative: Option<f64>,
 }
 
-impl Bound {
-    fn of(bound: StatedBound) -> Self {
-        let StatedBound { kind, absolute, relative } = bound;
+impl BoundReport {
+    fn from_stated(bound: ErrorBound) -> Self {
+        let ErrorBound { kind, absolute, relative } = bound;
         let absolute = (kind != BoundKind::None).then_some(absolute);
         Self { kind: kind.as_str(), absolute, relative }
     }
@@ -113,7 +113,7 @@ pub struct Report {
     residual_norm: Option<f64>,
     relative_residual: Option<f64>,
     /// Of `‖x* − x‖∞`.
-    error_bound: Option<Bound>,
+    error_bound: Option<BoundReport>,
     /// Where fewer than three digits of `x` are certain.
     accuracy_warning: Option<String>,
     /// Whether rounding errors keep the residual above the tolerance.
@@ -122,7 +122,7 @@ pub struct Report {
     undetermined: Vec<Undetermined>,
     /// The same for people, each with what would determine it.
     #[serde(skip)]
-    parts: Vec<(String, String)>,
+    undetermined_descriptions: Vec<(String, String)>,
     /// Parts beyond those.
     undetermined_omitted: usize,
     memory_bytes: Option<u64>,
@@ -142,7 +142,7 @@ pub struct Potential {
 
 impl Report {
     /// What is known before the solve.
-    pub fn of_input(
+    pub fn new(
         matrix: &Path,
         rhs: &RhsSource,
         system: &LinearSystem,
@@ -150,9 +150,9 @@ impl Report {
         options: &Options,
     ) -> Self {
         let (rhs_source, rhs) = match rhs {
-            RhsSource::Given(path) => ("given", Some(path.display().to_string())),
-            RhsSource::Beside(path) => ("beside", Some(path.display().to_string())),
-            RhsSource::Inside => ("inside", None),
+            RhsSource::Explicit(path) => ("explicit", Some(path.display().to_string())),
+            RhsSource::Sibling(path) => ("sibling", Some(path.display().to_string())),
+            RhsSource::Embedded => ("embedded", None),
             RhsSource::Injections(_) => ("injections", None),
             RhsSource::Ones => ("ones", None),
         };
@@ -181,7 +181,7 @@ impl Report {
             accuracy_warning: None,
             rounding_limited: false,
             undetermined: vec![],
-            parts: vec![],
+            undetermined_descriptions: vec![],
             undetermined_omitted: 0,
             memory_bytes: None,
             seconds: None,
@@ -191,63 +191,64 @@ impl Report {
     }
 
     /// Adds what the run did, and measures its result.
-    pub fn note_run(&mut self, driven: &Driven, solver: &mut Solver) {
+    pub fn record_run(&mut self, outcome: &RunOutcome, solver: &mut Solver) {
         let residual_norm = solver.residual_norm();
         let rhs_norm = solver.rhs_norm();
         self.method = solver.selection().method.as_str();
         self.preconditioner = Some(solver.selection().preconditioner.as_str());
         self.reasons.clone_from(&solver.selection().reasons);
-        self.preparations.clone_from(&driven.preparations);
-        self.changes = driven.switches.iter().map(change).collect();
+        self.preparations.clone_from(&outcome.preparations);
+        self.changes = outcome.switches.iter().map(describe_switch).collect();
         self.iterations = solver.iteration();
         self.residual_norm = Some(residual_norm);
         self.relative_residual =
             Some(if rhs_norm > 0.0 { residual_norm / rhs_norm } else { residual_norm });
         let accuracy = solver.solution().accuracy;
-        self.error_bound = Some(Bound::of(accuracy.error_bound));
+        self.error_bound = Some(BoundReport::from_stated(accuracy.error_bound));
         self.accuracy_warning.clone_from(&accuracy.accuracy_warning);
         self.rounding_limited = accuracy.rounding_limited;
-        self.parts =
+        self.undetermined_descriptions =
             accuracy.undetermined.iter().map(|part| (part.to_string(), part.hint())).collect();
         self.undetermined = accuracy.undetermined;
         self.undetermined_omitted = accuracy.undetermined_omitted;
         self.memory_bytes = Some(solver.memory_bytes());
-        self.note_ending(&driven.ending);
+        self.record_end_reason(&outcome.end_reason);
     }
 
     /// Names the unknowns, which are nodes.
-    pub fn note_network(&mut self, network: Network, x: &mut [f64]) {
+    pub fn record_network(&mut self, network: Network, x: &mut [f64]) {
         if self.converged
-            && let Some(absolute) = network.correct(x)
+            && let Some(absolute) = network.refine(x)
         {
             let kind = BoundKind::Estimated.as_str();
-            self.error_bound = Some(Bound { kind, absolute: Some(absolute), relative: None });
+            self.error_bound = Some(BoundReport { kind, absolute: Some(absolute), relative: None });
         }
-        self.parts = self.undetermined.iter().map(|part| network.told(part)).collect();
-        let unheld = self.undetermined.iter().position(|part| !part.is_balanced());
-        if let Some(part) = unheld {
-            let (detail, hint) = self.parts[part].clone();
+        self.undetermined_descriptions =
+            self.undetermined.iter().map(|part| network.describe_undetermined(part)).collect();
+        let unbalanced = self.undetermined.iter().position(|part| !part.is_balanced());
+        if let Some(part) = unbalanced {
+            let (detail, hint) = self.undetermined_descriptions[part].clone();
             (self.detail, self.hint) = (format!("no potentials solve it: {detail}"), Some(hint));
         }
         self.potentials = network.potentials(x);
     }
 
-    fn note_ending(&mut self, ending: &Ending) {
-        match ending {
-            Ending::Converged => {
+    fn record_end_reason(&mut self, end_reason: &EndReason) {
+        match end_reason {
+            EndReason::Converged => {
                 self.converged = true;
                 self.end_reason = "converged";
             }
-            Ending::Stopped(error) => {
+            EndReason::Stopped(error) => {
                 self.end_reason = error.kind().code();
                 self.detail = error.to_string();
                 self.hint = error.hint().map(str::to_owned);
             }
-            Ending::TimeBudget(budget) => {
+            EndReason::TimeBudget(budget) => {
                 self.end_reason = "time_budget";
-                self.detail = format!("the time budget of {} is spent", seconds(*budget));
+                self.detail = format!("the time budget of {} is spent", format_duration(*budget));
             }
-            Ending::Interrupted => {
+            EndReason::Interrupted => {
                 self.end_reason = "interrupted";
                 self.detail = "it was interrupted".to_owned();
             }
@@ -255,8 +256,8 @@ impl Report {
     }
 
     /// The method would not start; the refusal itself names what would.
-    pub fn note_refusal(&mut self, refusal: &Error) {
-        self.detail = refusal.to_string();
+    pub fn record_rejection(&mut self, error: &Error) {
+        self.detail = error.to_string();
     }
 
     pub fn finish(&mut self, mut timing: Timing) {
@@ -293,8 +294,11 @@ impl Report {
             writeln!(text, "{label:<17}{value}").expect("writing to a string does not fail");
         };
         line("matrix", &self.matrix);
-        let size =
-            format!("{} unknowns, {} entries", grouped(self.unknowns), grouped(self.nonzeros));
+        let size = format!(
+            "{} unknowns, {} entries",
+            format_count(self.unknowns),
+            format_count(self.nonzeros)
+        );
         line("", &format!("{size}, {}", self.properties.join(", ")));
         line("right-hand side", &self.rhs_line());
         line("method", &self.method_line());
@@ -305,17 +309,18 @@ impl Report {
         if let Some(hint) = &self.hint {
             line("way out", hint);
         }
-        let told = self.undetermined.iter().zip(&self.parts);
-        let balanced = told.filter(|(part, _)| part.is_balanced());
-        for (_, (part, hint)) in balanced.clone().take(PARTS_TOLD_MAX) {
+        let described = self.undetermined.iter().zip(&self.undetermined_descriptions);
+        let balanced = described.filter(|(part, _)| part.is_balanced());
+        for (_, (part, hint)) in balanced.clone().take(MAX_PRINTED_COMPONENTS) {
             line("one of many", part);
             line("", &format!("for one solution, {hint}"));
         }
-        match (balanced.count() + self.undetermined_omitted).saturating_sub(PARTS_TOLD_MAX) {
+        match (balanced.count() + self.undetermined_omitted).saturating_sub(MAX_PRINTED_COMPONENTS)
+        {
             0 => {}
-            more => line("", &format!("and {more} more such parts")),
+            remaining => line("", &format!("and {remaining} more such parts")),
         }
-        if let Some(Bound { kind, absolute: Some(absolute), .. }) = &self.error_bound {
+        if let Some(BoundReport { kind, absolute: Some(absolute), .. }) = &self.error_bound {
             let bound =
                 format!("every entry of x is within {absolute:.2e} of the solution: {kind}");
             line("error bound", &bound);
@@ -338,29 +343,31 @@ impl Report {
 
     fn potentials_table(&self) -> String {
         let mut table = table(["node", "potential"]);
-        for Potential { node, potential } in self.potentials.iter().take(NODES_TOLD_MAX) {
-            table.add_row([node.clone(), significant(*potential)]);
+        for Potential { node, potential } in self.potentials.iter().take(MAX_PRINTED_NODES) {
+            table.add_row([node.clone(), format_float(*potential)]);
         }
-        match self.potentials.len().saturating_sub(NODES_TOLD_MAX) {
+        match self.potentials.len().saturating_sub(MAX_PRINTED_NODES) {
             0 => table.to_string(),
-            more => format!("{table}\nand {} more; -o x.csv writes all", grouped(more)),
+            remaining => {
+                format!("{table}\nand {} more; -o x.csv writes all", format_count(remaining))
+            }
         }
     }
 
     /// Padded like every label; the colour must not count as width.
     fn verdict(&self) -> String {
-        let (verdict, colour) = match self.converged {
+        let (verdict, color) = match self.converged {
             true => ("converged", AnsiColors::Green),
             false => ("NOT CONVERGED", AnsiColors::Red),
         };
         let padded = format!("{verdict:<17}");
-        padded.if_supports_color(Stream::Stdout, |text| text.color(colour)).to_string()
+        padded.if_supports_color(Stream::Stdout, |text| text.color(color)).to_string()
     }
 
     fn rhs_line(&self) -> String {
         match (self.rhs_source, &self.rhs) {
-            ("beside", Some(path)) => format!("{path}, found beside the matrix"),
-            ("inside", _) => "from the file of the matrix".to_owned(),
+            ("sibling", Some(path)) => format!("{path}, found beside the matrix"),
+            ("embedded", _) => "from the file of the matrix".to_owned(),
             ("injections", _) => "the currents that --inject names".to_owned(),
             (_, Some(path)) => path.clone(),
             (_, None) => {
@@ -387,7 +394,7 @@ impl Report {
         };
         let iterations = match self.iterations {
             1 => "1 iteration".to_owned(),
-            many => format!("{} iterations", grouped(many as usize)),
+            count => format!("{} iterations", format_count(count as usize)),
         };
         let state = format!(
             "{iterations}, relative residual {relative_residual:.2e} (tolerance {:e})",
@@ -405,8 +412,9 @@ impl Report {
 
 impl Seconds {
     fn to_line(&self) -> String {
-        let part =
-            |name: &str, value: f64| format!("{name} {}", seconds(Duration::from_secs_f64(value)));
+        let part = |name: &str, value: f64| {
+            format!("{name} {}", format_duration(Duration::from_secs_f64(value)))
+        };
         [
             part("read", self.read),
             part("analyze", self.analyze),
@@ -418,7 +426,7 @@ impl Seconds {
     }
 }
 
-fn change(switch: &MethodSwitch) -> String {
+fn describe_switch(switch: &MethodSwitch) -> String {
     let MethodSwitch { from, to, reason, .. } = switch;
     match from == to {
         true => format!("{from} goes on with another preconditioner: {reason}"),
@@ -444,7 +452,7 @@ fn properties(analysis: &Analysis) -> Vec<String> {
             "weakly diagonally dominant".to_owned()
         }
         DominanceKind::None => {
-            let violated = grouped(analysis.row_dominance.violated_lines);
+            let violated = format_count(analysis.row_dominance.violated_lines);
             format!("{violated} rows not diagonally dominant")
         }
     };
@@ -453,7 +461,7 @@ fn properties(analysis: &Analysis) -> Vec<String> {
         properties.push("M-matrix".to_owned());
     }
     if analysis.components.count > 1 {
-        properties.push(format!("{} components", grouped(analysis.components.count)));
+        properties.push(format!("{} components", format_count(analysis.components.count)));
     }
     properties
 }

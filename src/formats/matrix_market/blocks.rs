@@ -2,33 +2,33 @@
 //! at the same time. What is read, and the first thing wrong with its place, are those of a reader that
 //! goes line by line, whatever the number of threads.
 
-use super::lines::{Line, LineReader, PieceLines};
-use super::{Entries, MatrixMarketError};
+use super::lines::{ChunkLines, Line, LineReader};
+use super::{MatrixMarketError, Triplets};
 use rayon::prelude::*;
 use std::io::BufRead;
 
 /// Text held at a time. It becomes up to eight times as much in pieces that wait to be joined.
 const BLOCK_BYTES: usize = 2 << 20;
 /// Text that one thread reads; less is not worth waking another.
-const PIECE_BYTES: usize = 128 << 10;
+const CHUNK_BYTES: usize = 128 << 10;
 
 /// What lines become, in their order.
-pub(super) trait Gathered: Default + Send {
-    fn append(&mut self, later: Self);
+pub(super) trait Records: Default + Send {
+    fn append(&mut self, other: Self);
 }
 
-impl Gathered for Vec<f64> {
-    fn append(&mut self, mut later: Self) {
-        Vec::append(self, &mut later);
+impl Records for Vec<f64> {
+    fn append(&mut self, mut other: Self) {
+        Vec::append(self, &mut other);
     }
 }
 
-impl Gathered for Entries {
-    fn append(&mut self, mut later: Self) {
-        self.rows.append(&mut later.rows);
-        self.cols.append(&mut later.cols);
-        self.values.append(&mut later.values);
-        self.above.append(&mut later.above);
+impl Records for Triplets {
+    fn append(&mut self, mut other: Self) {
+        self.rows.append(&mut other.rows);
+        self.cols.append(&mut other.cols);
+        self.values.append(&mut other.values);
+        self.above.append(&mut other.above);
     }
 }
 
@@ -37,87 +37,87 @@ impl Gathered for Entries {
 ///
 /// # Errors
 /// The first thing wrong, with its line; also too few or too many lines of that `quantity`.
-pub(super) fn read_records<R: BufRead, G: Gathered>(
+pub(super) fn read_records<R: BufRead, G: Records>(
     lines: &mut LineReader<R>,
     quantity: &'static str,
     expected: usize,
-    record: impl Fn(&mut Line<'_>, &mut G) -> Result<(), MatrixMarketError> + Sync,
+    parse_record: impl Fn(&mut Line<'_>, &mut G) -> Result<(), MatrixMarketError> + Sync,
 ) -> Result<G, MatrixMarketError> {
-    let (mut gathered, mut found) = (G::default(), 0);
+    let (mut records, mut found) = (G::default(), 0);
     let mut block = Vec::new();
     loop {
-        let broken_off = lines.next_block(&mut block, BLOCK_BYTES);
-        let pieces = pieces_of(&block, lines.number());
-        let read = |piece: &Piece<'_>, allowed: usize| {
-            let surplus = |line| MatrixMarketError::Surplus { line, quantity, expected };
-            piece.read(allowed, &record, surplus)
+        let read_result = lines.next_block(&mut block, BLOCK_BYTES);
+        let chunks = split_chunks(&block, lines.line_number());
+        let read = |chunk: &Chunk<'_>, remaining: usize| {
+            let trailing_data = |line| MatrixMarketError::TrailingData { line, quantity, expected };
+            chunk.read(remaining, &parse_record, trailing_data)
         };
-        let allowed = expected - found;
-        let results: Vec<_> = match pieces.len() {
-            0 | 1 => pieces.iter().map(|piece| read(piece, allowed)).collect(),
-            _ => pieces.par_iter().map(|piece| read(piece, allowed)).collect(),
+        let remaining = expected - found;
+        let results: Vec<_> = match chunks.len() {
+            0 | 1 => chunks.iter().map(|chunk| read(chunk, remaining)).collect(),
+            _ => chunks.par_iter().map(|chunk| read(chunk, remaining)).collect(),
         };
-        for (piece, result) in pieces.iter().zip(results) {
-            let allowed = expected - found;
+        for (chunk, result) in chunks.iter().zip(results) {
+            let remaining = expected - found;
             // Read again where it went wrong: its surplus may have begun before that.
-            let (records, count) = match result {
-                Ok((records, count)) if count <= allowed => (records, count),
-                Ok(_) | Err(_) => read(piece, allowed)?,
+            let (chunk_records, count) = match result {
+                Ok((chunk_records, count)) if count <= remaining => (chunk_records, count),
+                Ok(_) | Err(_) => read(chunk, remaining)?,
             };
-            gathered.append(records);
+            records.append(chunk_records);
             found += count;
         }
         lines.count_block(&block);
-        broken_off?;
+        read_result?;
         if block.is_empty() {
             break;
         }
     }
     match found == expected {
-        true => Ok(gathered),
+        true => Ok(records),
         false => Err(lines.truncated(quantity, expected, found)),
     }
 }
 
 /// Whole lines of a block.
-struct Piece<'a> {
+struct Chunk<'a> {
     text: &'a [u8],
     /// Lines of the text before it.
     lines_before: usize,
 }
 
-impl Piece<'_> {
+impl Chunk<'_> {
     /// Reads at most `allowed` records, and how many there were.
-    fn read<G: Gathered>(
+    fn read<G: Records>(
         &self,
-        allowed: usize,
-        record: impl Fn(&mut Line<'_>, &mut G) -> Result<(), MatrixMarketError>,
-        surplus: impl Fn(usize) -> MatrixMarketError,
+        remaining: usize,
+        parse_record: impl Fn(&mut Line<'_>, &mut G) -> Result<(), MatrixMarketError>,
+        trailing_data: impl Fn(usize) -> MatrixMarketError,
     ) -> Result<(G, usize), MatrixMarketError> {
-        let mut lines = PieceLines::new(self.text, self.lines_before);
-        let (mut gathered, mut count) = (G::default(), 0);
+        let mut lines = ChunkLines::new(self.text, self.lines_before);
+        let (mut records, mut count) = (G::default(), 0);
         while let Some(mut line) = lines.next_line()? {
-            if count == allowed {
-                return Err(surplus(line.number()));
+            if count == remaining {
+                return Err(trailing_data(line.line_number()));
             }
-            record(&mut line, &mut gathered)?;
+            parse_record(&mut line, &mut records)?;
             count += 1;
         }
-        Ok((gathered, count))
+        Ok((records, count))
     }
 }
 
 /// Cuts a block at line ends.
-fn pieces_of(block: &[u8], lines_before: usize) -> Vec<Piece<'_>> {
-    let mut pieces = vec![];
+fn split_chunks(block: &[u8], lines_before: usize) -> Vec<Chunk<'_>> {
+    let mut chunks = vec![];
     let (mut rest, mut lines_before) = (block, lines_before);
     while !rest.is_empty() {
-        let at_least = rest.len().min(PIECE_BYTES);
-        let line_end = memchr::memchr(b'\n', &rest[at_least - 1..]);
-        let (text, after) = rest.split_at(line_end.map_or(rest.len(), |at| at_least + at));
-        pieces.push(Piece { text, lines_before });
+        let min_len = rest.len().min(CHUNK_BYTES);
+        let line_end = memchr::memchr(b'\n', &rest[min_len - 1..]);
+        let (text, after) = rest.split_at(line_end.map_or(rest.len(), |index| min_len + index));
+        chunks.push(Chunk { text, lines_before });
         lines_before += memchr::memchr_iter(b'\n', text).count();
         rest = after;
     }
-    pieces
+    chunks
 }

@@ -7,17 +7,17 @@
 
 use std::io::BufRead;
 
-use super::lines::{Line, LineReader, whole};
-use super::{Entries, Field, MarketMatrix, MatrixMarketError, Mirror, ReadLimits};
+use super::lines::{Line, LineReader, parse_unsigned};
+use super::{Field, MatrixMarketError, RawMatrix, ReadLimits, Symmetry, Triplets};
 
 /// What the lines before the numbers say.
 struct Header {
     field: Field,
-    mirror: Mirror,
+    symmetry: Symmetry,
     rows: usize,
     cols: usize,
     entries: usize,
-    formats: Vec<Format>,
+    formats: Vec<FortranFormat>,
     has_rhs: bool,
 }
 
@@ -29,49 +29,49 @@ struct Header {
 pub(super) fn read<R: BufRead>(
     lines: &mut LineReader<R>,
     limits: ReadLimits,
-) -> Result<MarketMatrix, MatrixMarketError> {
+) -> Result<RawMatrix, MatrixMarketError> {
     let expected = "`%%MatrixMarket`";
-    let unknown = match lines.next_raw()? {
+    let unknown_format = match lines.next_raw()? {
         Some(mut title) => {
-            title.next_word();
-            title.syntax_here(expected.to_owned())
+            title.next_token();
+            title.syntax_error(expected.to_owned())
         }
-        None => return Err(lines.at_end(expected.to_owned(), "an empty text")),
+        None => return Err(lines.eof_error(expected.to_owned(), "an empty text")),
     };
-    let Header { field, mirror, rows, cols, entries: count, formats, has_rhs } =
-        read_header(lines, limits)?.ok_or(unknown)?;
+    let Header { field, symmetry, rows, cols, entries: count, formats, has_rhs } =
+        read_header(lines, limits)?.ok_or(unknown_format)?;
     let pointers = read_pointers(lines, formats[0], cols, count)?;
     let mut row_indices = vec![];
     read_numbers(lines, formats[1], "row indices", count, |line| {
         row_indices.push(line.index("row", rows)?);
         Ok(())
     })?;
-    let mut entries = Entries::default();
+    let mut entries = Triplets::default();
     let (mut read, mut col) = (0, 0);
-    let mut take = |value: f64, line: &Line<'_>| {
+    let mut consume = |value: f64, line: &Line<'_>| {
         while pointers[col + 1] <= read {
             col += 1;
         }
         read += 1;
-        entries.take(mirror, (row_indices[read - 1], col as u32, value), line)
+        entries.add_entry(symmetry, (row_indices[read - 1], col as u32, value), line)
     };
     match field {
-        Field::Pattern => (0..count).try_for_each(|_| take(1.0, &lines.line()))?,
+        Field::Pattern => (0..count).try_for_each(|_| consume(1.0, &lines.line()))?,
         Field::Real | Field::Integer => {
-            read_numbers(lines, formats[2], "values", count, |line| take(line.real()?, line))?;
+            read_numbers(lines, formats[2], "values", count, |line| consume(line.real()?, line))?;
         }
     }
     let rhs = match (has_rhs, formats.last()) {
         (true, Some(&format)) => Some(read_rhs(lines, format, rows)?),
         _ => None,
     };
-    let arrays = entries.joined(mirror)?.into_arrays();
-    Ok(MarketMatrix { rows, cols, arrays, rhs })
+    let arrays = entries.merge_triangles(symmetry)?.into_arrays();
+    Ok(RawMatrix { rows, cols, arrays, rhs })
 }
 
 /// Entries and columns that a text of this form announces, which bound what is made of it; none where
 /// the text has another form.
-pub fn entries_announced(text: &[u8]) -> Option<usize> {
+pub fn declared_entries(text: &[u8]) -> Option<usize> {
     let mut lines = LineReader::new(text);
     if lines.starts_with_banner().ok()? {
         return None;
@@ -88,90 +88,90 @@ fn read_header<R: BufRead>(
 ) -> Result<Option<Header>, MatrixMarketError> {
     // Lines in all, of pointers, of indices, of values, and of right-hand sides, if any.
     let Some(counts) = lines.next_raw()? else { return Ok(None) };
-    let has_rhs = counts.words().nth(4).is_some_and(|count| count != b"0");
+    let has_rhs = counts.tokens().nth(4).is_some_and(|count| count != b"0");
     let Some(mut line) = lines.next_raw()? else { return Ok(None) };
-    let Some((field, mirror)) = read_type(&mut line)? else { return Ok(None) };
-    let rows = line.size("rows", limits.order_max)?;
-    let cols = line.size("columns", limits.order_max)?;
-    if mirror != Mirror::General && rows != cols {
-        return Err(line.syntax_here("as many columns as rows in a symmetric matrix".to_owned()));
+    let Some((field, symmetry)) = read_type(&mut line)? else { return Ok(None) };
+    let rows = line.size("rows", limits.max_order)?;
+    let cols = line.size("columns", limits.max_order)?;
+    if symmetry != Symmetry::General && rows != cols {
+        return Err(line.syntax_error("as many columns as rows in a symmetric matrix".to_owned()));
     }
-    let entries = line.size("entries", limits.entries_max / mirror.copies())?;
+    let entries = line.size("entries", limits.max_entries / symmetry.entries_per_line())?;
     let Some(line) = lines.next_raw()? else {
-        return Err(lines.at_end("Fortran formats".to_owned(), "the end of the text"));
+        return Err(lines.eof_error("Fortran formats".to_owned(), "the end of the text"));
     };
     // Of pointers and indices, then of values and of right-hand sides.
     let needed = 2 + usize::from(field != Field::Pattern) + usize::from(has_rhs);
-    let formats = Format::all_of(&line).filter(|formats| formats.len() >= needed);
+    let formats = FortranFormat::parse_all(&line).filter(|formats| formats.len() >= needed);
     let Some(formats) = formats else {
         let expected = "Fortran formats such as `(10I8) (10I8) (4E20.12)`";
-        return Err(line.whole_line().syntax_here(expected.to_owned()));
+        return Err(line.whole_line().syntax_error(expected.to_owned()));
     };
     if has_rhs {
         let Some(line) = lines.next_raw()? else {
-            return Err(lines.at_end("the type of the right-hand sides".to_owned(), "the end"));
+            return Err(lines.eof_error("the type of the right-hand sides".to_owned(), "the end"));
         };
-        let is_full = line.words().next().is_some_and(|kind| kind[0].eq_ignore_ascii_case(&b'F'));
+        let is_full = line.tokens().next().is_some_and(|kind| kind[0].eq_ignore_ascii_case(&b'F'));
         if !is_full {
-            let instead = "write it into a file of its own, one number a line";
-            return Err(line.unsupported("a sparse right-hand side", instead));
+            let hint = "write it into a file of its own, one number a line";
+            return Err(line.unsupported("a sparse right-hand side", hint));
         }
     }
-    Ok(Some(Header { field, mirror, rows, cols, entries, formats, has_rhs }))
+    Ok(Some(Header { field, symmetry, rows, cols, entries, formats, has_rhs }))
 }
 
 /// Three letters: of the values, of the symmetry, and whether the matrix is assembled.
-fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Mirror)>, MatrixMarketError> {
-    let &[values, symmetry, storage] = line.next_word() else { return Ok(None) };
-    let letters = [values, symmetry, storage].map(|letter| letter.to_ascii_uppercase());
+fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMarketError> {
+    let &[values, symmetry_code, storage] = line.next_token() else { return Ok(None) };
+    let letters = [values, symmetry_code, storage].map(|letter| letter.to_ascii_uppercase());
     let [b'R' | b'I' | b'P' | b'Q' | b'C', b'S' | b'U' | b'R' | b'Z' | b'H', b'A' | b'E'] = letters
     else {
         return Ok(None);
     };
     let field = match letters[0] {
-        b'C' => return Err(line.unsupported("complex", super::COMPLEX_INSTEAD)),
+        b'C' => return Err(line.unsupported("complex", super::COMPLEX_HINT)),
         b'Q' => {
-            let instead = "join the two into one Matrix Market file";
-            return Err(line.unsupported("values in a file of their own", instead));
+            let hint = "join the two into one Matrix Market file";
+            return Err(line.unsupported("values in a file of their own", hint));
         }
         b'P' => Field::Pattern,
         b'I' => Field::Integer,
         _ => Field::Real,
     };
     if letters[2] == b'E' {
-        let instead = "add the element matrices up and write the sum as Matrix Market";
-        return Err(line.unsupported("elemental (unassembled)", instead));
+        let hint = "add the element matrices up and write the sum as Matrix Market";
+        return Err(line.unsupported("elemental (unassembled)", hint));
     }
-    let mirror = match letters[1] {
-        b'S' | b'H' => Mirror::Symmetric,
-        b'Z' => Mirror::Skew,
-        _ => Mirror::General,
+    let symmetry = match letters[1] {
+        b'S' | b'H' => Symmetry::Symmetric,
+        b'Z' => Symmetry::Skew,
+        _ => Symmetry::General,
     };
-    Ok(Some((field, mirror)))
+    Ok(Some((field, symmetry)))
 }
 
 /// Where each column begins among the entries, and where the last one ends.
 fn read_pointers<R: BufRead>(
     lines: &mut LineReader<R>,
-    format: Format,
+    format: FortranFormat,
     cols: usize,
     entries: usize,
 ) -> Result<Vec<usize>, MatrixMarketError> {
     let mut pointers: Vec<usize> = vec![];
     read_numbers(lines, format, "column pointers", cols + 1, |line| {
-        let least = match pointers.len() == cols {
+        let min = match pointers.len() == cols {
             true => entries,
             false => pointers.last().copied().unwrap_or(0),
         };
-        let most = if pointers.is_empty() { 0 } else { entries };
-        match whole(line.next_word()) {
-            Some(pointer) if (least + 1..=most + 1).contains(&(pointer as usize)) => {
+        let max = if pointers.is_empty() { 0 } else { entries };
+        match parse_unsigned(line.next_token()) {
+            Some(pointer) if (min + 1..=max + 1).contains(&(pointer as usize)) => {
                 pointers.push(pointer as usize - 1);
                 Ok(())
             }
             _ => {
-                let expected = format!("a column pointer from {} to {}", least + 1, most + 1);
-                Err(line.syntax_here(expected))
+                let expected = format!("a column pointer from {} to {}", min + 1, max + 1);
+                Err(line.syntax_error(expected))
             }
         }
     })?;
@@ -181,7 +181,7 @@ fn read_pointers<R: BufRead>(
 /// The first right-hand side.
 fn read_rhs<R: BufRead>(
     lines: &mut LineReader<R>,
-    format: Format,
+    format: FortranFormat,
     rows: usize,
 ) -> Result<Vec<f64>, MatrixMarketError> {
     let mut rhs = vec![];
@@ -196,10 +196,10 @@ fn read_rhs<R: BufRead>(
 /// stand in its columns: SciPy writes them narrower than it says.
 fn read_numbers<R: BufRead>(
     lines: &mut LineReader<R>,
-    Format { per_line, width }: Format,
+    FortranFormat { per_line, width }: FortranFormat,
     quantity: &'static str,
     count: usize,
-    mut take: impl FnMut(&mut Line<'_>) -> Result<(), MatrixMarketError>,
+    mut consume: impl FnMut(&mut Line<'_>) -> Result<(), MatrixMarketError>,
 ) -> Result<(), MatrixMarketError> {
     let mut read = 0;
     while read < count {
@@ -207,11 +207,11 @@ fn read_numbers<R: BufRead>(
             return Err(lines.truncated(quantity, count, read));
         };
         let expected = per_line.min(count - read);
-        let are_parted = line.words().count() == expected;
-        for place in 0..expected {
-            match are_parted {
-                true => take(&mut line)?,
-                false => take(&mut line.columns(place.saturating_mul(width), width))?,
+        let is_delimited = line.tokens().count() == expected;
+        for index in 0..expected {
+            match is_delimited {
+                true => consume(&mut line)?,
+                false => consume(&mut line.columns(index.saturating_mul(width), width))?,
             }
         }
         read += expected;
@@ -221,21 +221,21 @@ fn read_numbers<R: BufRead>(
 
 /// How many numbers a line holds, and how many columns each takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Format {
+struct FortranFormat {
     per_line: usize,
     width: usize,
 }
 
-impl Format {
+impl FortranFormat {
     /// The formats of a line, each in parentheses.
-    fn all_of(line: &Line<'_>) -> Option<Vec<Self>> {
-        let text: String = line.words().flatten().map(|&byte| char::from(byte)).collect();
+    fn parse_all(line: &Line<'_>) -> Option<Vec<Self>> {
+        let text: String = line.tokens().flatten().map(|&byte| char::from(byte)).collect();
         let inner = text.strip_prefix('(')?.strip_suffix(')')?;
-        inner.split(")(").map(Self::of).collect()
+        inner.split(")(").map(Self::parse).collect()
     }
 
     /// `10I8`, `4E20.12`, `1P,5D16.9`.
-    fn of(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let text = text.to_ascii_uppercase();
         let (scale, text) = match text.split_once('P') {
             Some((scale, rest)) => (scale, rest.trim_start_matches(',')),
@@ -258,10 +258,10 @@ impl Format {
 
 #[cfg(test)]
 mod tests {
-    use super::Format;
+    use super::FortranFormat;
 
     #[test]
-    fn a_format_tells_numbers_a_line_and_their_width() {
+    fn parses_fortran_repeat_count_and_width() {
         for (text, per_line, width) in [
             ("10I8", 10, 8),
             ("I4", 1, 4),
@@ -271,10 +271,14 @@ mod tests {
             ("1P5E16.8", 5, 16),
             ("2ES24.15", 2, 24),
         ] {
-            assert_eq!(Format::of(text), Some(Format { per_line, width }), "{text}");
+            assert_eq!(
+                FortranFormat::parse(text),
+                Some(FortranFormat { per_line, width }),
+                "{text}"
+            );
         }
         for text in ["", "8", "0I8", "4I0", "2X,4I8", "4(E20.12", "1P,4F8.2", "*"] {
-            assert_eq!(Format::of(text), None, "{text}");
+            assert_eq!(FortranFormat::parse(text), None, "{text}");
         }
     }
 }

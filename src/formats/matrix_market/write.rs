@@ -15,28 +15,28 @@ pub fn write_matrix(
     matrix: &CsrMatrix,
     comments: &[String],
 ) -> io::Result<()> {
-    let rows = Rows::of(matrix);
+    let rows = Rows::from_matrix(matrix);
     let symmetric = matrix.rows() == matrix.cols() && is_symmetric(rows);
-    let kept = |row: usize, col: u32| !symmetric || col as usize <= row;
+    let is_written = |row: usize, col: u32| !symmetric || col as usize <= row;
     let count = match symmetric {
         true => (0..rows.count())
-            .map(|row| rows.cols(row).iter().filter(|&&col| kept(row, col)).count())
+            .map(|row| rows.cols(row).iter().filter(|&&col| is_written(row, col)).count())
             .sum(),
         false => matrix.nnz(),
     };
-    let mirror = if symmetric { "symmetric" } else { "general" };
-    writeln!(output, "%%MatrixMarket matrix coordinate real {mirror}")?;
+    let symmetry = if symmetric { "symmetric" } else { "general" };
+    writeln!(output, "%%MatrixMarket matrix coordinate real {symmetry}")?;
     write_comments(output, comments)?;
     writeln!(output, "{} {} {count}", matrix.rows(), matrix.cols())?;
-    let mut text = NumberText::default();
+    let mut formatter = NumberFormatter::default();
     for row in 0..rows.count() {
         let (cols, values) = rows.row(row);
-        for (&col, &value) in cols.iter().zip(values).filter(|&(&col, _)| kept(row, col)) {
-            output.write_all(text.index(row + 1))?;
+        for (&col, &value) in cols.iter().zip(values).filter(|&(&col, _)| is_written(row, col)) {
+            output.write_all(formatter.index(row + 1))?;
             output.write_all(b" ")?;
-            output.write_all(text.index(col as usize + 1))?;
+            output.write_all(formatter.index(col as usize + 1))?;
             output.write_all(b" ")?;
-            output.write_all(text.real(value))?;
+            output.write_all(formatter.real(value))?;
             output.write_all(b"\n")?;
         }
     }
@@ -55,9 +55,9 @@ pub fn write_vector(
     writeln!(output, "%%MatrixMarket matrix array real general")?;
     write_comments(output, comments)?;
     writeln!(output, "{} 1", values.len())?;
-    let mut text = NumberText::default();
+    let mut formatter = NumberFormatter::default();
     for &value in values {
-        output.write_all(text.real(value))?;
+        output.write_all(formatter.real(value))?;
         output.write_all(b"\n")?;
     }
     Ok(())
@@ -73,20 +73,21 @@ fn write_comments(output: &mut impl Write, comments: &[String]) -> io::Result<()
 fn is_symmetric(rows: Rows<'_>) -> bool {
     let has_mirror = |row: usize, col: u32, value: f64| {
         let (cols, values) = rows.row(col as usize);
-        cols.binary_search(&(row as u32)).is_ok_and(|at| values[at].to_bits() == value.to_bits())
+        cols.binary_search(&(row as u32))
+            .is_ok_and(|index| values[index].to_bits() == value.to_bits())
     };
     (0..rows.count()).all(|row| rows.entries(row).all(|(col, value)| has_mirror(row, col, value)))
 }
 
 #[derive(Default)]
-struct NumberText {
-    whole: itoa::Buffer,
+struct NumberFormatter {
+    integer: itoa::Buffer,
     real: zmij::Buffer,
 }
 
-impl NumberText {
+impl NumberFormatter {
     fn index(&mut self, index: usize) -> &[u8] {
-        self.whole.format(index).as_bytes()
+        self.integer.format(index).as_bytes()
     }
 
     /// The shortest digits that read back as the same bits; whole numbers without `.0`.

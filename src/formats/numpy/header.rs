@@ -4,18 +4,18 @@
 use super::{ARRAY_MAGIC, NumpyError};
 
 /// The longest head that is read; those of arrays of numbers have about 100 bytes.
-const HEADER_BYTES_MAX: usize = 1 << 16;
+const MAX_HEADER_BYTES: usize = 1 << 16;
 
 /// What one number is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Scalar {
-    pub kind: ScalarKind,
+pub struct Dtype {
+    pub kind: DtypeKind,
     pub bytes: usize,
     pub is_big_endian: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ScalarKind {
+pub enum DtypeKind {
     Float,
     Signed,
     Unsigned,
@@ -26,8 +26,8 @@ pub enum ScalarKind {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    pub scalar: Scalar,
-    pub by_columns: bool,
+    pub dtype: Dtype,
+    pub fortran_order: bool,
     pub shape: Vec<usize>,
     /// Where the numbers begin.
     pub bytes: usize,
@@ -40,30 +40,30 @@ impl Header {
             array: name.to_owned(),
             message: message.to_owned(),
         };
-        let cut_short = || malformed("the file ends within its head");
+        let truncated = || malformed("the file ends within its head");
         if !file.starts_with(ARRAY_MAGIC) {
             return Err(malformed("it is no array as `numpy.save` writes it"));
         }
         let rest = &file[ARRAY_MAGIC.len()..];
         // The version, then the length of the text: of two bytes in version 1, of four since.
         let length_bytes = if rest.first() == Some(&1) { 2 } else { 4 };
-        let length = rest.get(2..2 + length_bytes).ok_or_else(cut_short)?;
+        let length = rest.get(2..2 + length_bytes).ok_or_else(truncated)?;
         let length = length.iter().rev().fold(0_usize, |sum, &byte| sum << 8 | usize::from(byte));
-        if length > HEADER_BYTES_MAX {
+        if length > MAX_HEADER_BYTES {
             return Err(malformed("its head is too long"));
         }
-        let text = rest.get(2 + length_bytes..2 + length_bytes + length).ok_or_else(cut_short)?;
+        let text = rest.get(2 + length_bytes..2 + length_bytes + length).ok_or_else(truncated)?;
         let text = String::from_utf8_lossy(text);
-        let member = |name: &str| {
+        let field = |name: &str| {
             let (_, after) = text.split_once(&format!("'{name}':"))?;
             Some(after.trim_start())
         };
-        let scalar = member("descr").ok_or_else(|| malformed("its head names no type"))?;
-        let by_columns = member("fortran_order").is_some_and(|value| value.starts_with("True"));
-        let shape = member("shape").and_then(shape_of);
+        let dtype = field("descr").ok_or_else(|| malformed("its head names no type"))?;
+        let fortran_order = field("fortran_order").is_some_and(|value| value.starts_with("True"));
+        let shape = field("shape").and_then(parse_shape);
         Ok(Self {
-            scalar: Scalar::read(name, scalar)?,
-            by_columns,
+            dtype: Dtype::parse(name, dtype)?,
+            fortran_order,
             shape: shape.ok_or_else(|| malformed("its head names no shape"))?,
             bytes: ARRAY_MAGIC.len() + 2 + length_bytes + length,
         })
@@ -71,17 +71,17 @@ impl Header {
 }
 
 /// `(3, 4)`, `(3,)` or `()`; Python 2 wrote `3L`.
-fn shape_of(text: &str) -> Option<Vec<usize>> {
+fn parse_shape(text: &str) -> Option<Vec<usize>> {
     let (inside, _) = text.strip_prefix('(')?.split_once(')')?;
     let lengths = inside.split(',').map(|length| length.trim().trim_end_matches('L'));
     lengths.filter(|length| !length.is_empty()).map(|length| length.parse().ok()).collect()
 }
 
-impl Scalar {
+impl Dtype {
     /// Reads a type such as `'<f8'`: byte order, kind, bytes.
-    fn read(name: &str, text: &str) -> Result<Self, NumpyError> {
-        let unsupported = |found: String, instead| {
-            Err(NumpyError::Unsupported { array: name.to_owned(), found, instead })
+    fn parse(name: &str, text: &str) -> Result<Self, NumpyError> {
+        let unsupported = |found: String, hint| {
+            Err(NumpyError::Unsupported { array: name.to_owned(), found, hint })
         };
         let Some((code, _)) = text.strip_prefix('\'').and_then(|text| text.split_once('\'')) else {
             return unsupported("an array of records".to_owned(), "save one of its fields");
@@ -91,23 +91,23 @@ impl Scalar {
         let (kind, bytes) = code.split_at(code.len().min(1));
         let bytes: usize = bytes.parse().unwrap_or(0);
         let kind = match (kind, bytes) {
-            ("f", 4 | 8) => ScalarKind::Float,
-            ("i", 1 | 2 | 4 | 8) => ScalarKind::Signed,
-            ("u", 1 | 2 | 4 | 8) => ScalarKind::Unsigned,
-            ("b", 1) => ScalarKind::Bool,
-            ("S", 1..) => ScalarKind::Text,
+            ("f", 4 | 8) => DtypeKind::Float,
+            ("i", 1 | 2 | 4 | 8) => DtypeKind::Signed,
+            ("u", 1 | 2 | 4 | 8) => DtypeKind::Unsigned,
+            ("b", 1) => DtypeKind::Bool,
+            ("S", 1..) => DtypeKind::Text,
             ("c", _) => {
-                let instead = "write the real system [Re A, -Im A; Im A, Re A] of twice the size";
-                return unsupported("an array of complex numbers".to_owned(), instead);
+                let hint = "write the real system [Re A, -Im A; Im A, Re A] of twice the size";
+                return unsupported("an array of complex numbers".to_owned(), hint);
             }
             ("O", _) => {
-                let instead = "save a sparse matrix with `scipy.sparse.save_npz`, else numbers";
-                return unsupported("an array of Python objects".to_owned(), instead);
+                let hint = "save a sparse matrix with `scipy.sparse.save_npz`, else numbers";
+                return unsupported("an array of Python objects".to_owned(), hint);
             }
             _ => {
                 let shown: String = code.chars().take(20).collect();
-                let instead = "convert it with `.astype(float)` before you save it";
-                return unsupported(format!("an array of the type `{shown}`"), instead);
+                let hint = "convert it with `.astype(float)` before you save it";
+                return unsupported(format!("an array of the type `{shown}`"), hint);
             }
         };
         Ok(Self { kind, bytes, is_big_endian })
@@ -126,21 +126,21 @@ mod tests {
     }
 
     #[test]
-    fn heads_of_all_writers_are_read() {
-        for (text, shape, by_columns, bytes) in [
+    fn parses_header_variants() {
+        for (text, shape, fortran_order, bytes) in [
             ("{'descr': '<f8', 'fortran_order': False, 'shape': (3, 4), }", &[3, 4][..], false, 8),
             ("{'descr': '>i4', 'fortran_order': True, 'shape': (3,), }  \n", &[3], true, 4),
             ("{'shape': (3L,), 'fortran_order': False, 'descr': '|b1'}", &[3], false, 1),
             ("{'descr':'<u2','fortran_order':False,'shape':()}", &[], false, 2),
         ] {
             let header = header(text).unwrap();
-            assert_eq!((&header.shape[..], header.by_columns), (shape, by_columns), "{text}");
-            assert_eq!(header.scalar.bytes, bytes, "{text}");
+            assert_eq!((&header.shape[..], header.fortran_order), (shape, fortran_order), "{text}");
+            assert_eq!(header.dtype.bytes, bytes, "{text}");
         }
     }
 
     #[test]
-    fn what_holds_no_numbers_is_named() {
+    fn unsupported_dtype_is_reported() {
         for (descr, found) in [
             ("'<c16'", "complex"),
             ("'|O'", "Python objects"),

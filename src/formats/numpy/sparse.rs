@@ -2,73 +2,73 @@
 
 use weir_solver::advanced::MatrixArrays;
 
-use super::array::{Array, indices_of, numbers_of, offsets_of};
+use super::array::{Array, to_indices, to_offsets, to_values};
 use super::{Archive, NumpyError};
-use crate::matrix_market::{MarketMatrix, ReadLimits};
+use crate::matrix_market::{RawMatrix, ReadLimits};
 
-const INSTEAD: &str = "`scipy.sparse.save_npz` writes what is needed";
+const HINT: &str = "`scipy.sparse.save_npz` writes what is needed";
 
 /// Reads the matrix of an archive.
-pub fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<MarketMatrix, NumpyError> {
+pub fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatrix, NumpyError> {
     let format = required(archive, "format")?.into_text()?;
     let shape = required(archive, "shape")?;
-    let &[rows, cols] = &indices_of(shape)?[..] else {
-        return Err(required(archive, "shape")?.wrong_shape("rows and columns"));
+    let &[rows, cols] = &to_indices(shape)?[..] else {
+        return Err(required(archive, "shape")?.shape_error("rows and columns"));
     };
     let (rows, cols) = (rows as usize, cols as usize);
     let data = required(archive, "data")?;
     limits.check(rows, cols, data.len())?;
     let arrays = match format.as_str() {
         "csr" => MatrixArrays::CompressedRows {
-            row_pointers: indices(archive, "indptr")?,
-            col_indices: indices(archive, "indices")?,
-            values: numbers_of(data)?,
+            row_pointers: read_indices(archive, "indptr")?,
+            col_indices: read_indices(archive, "indices")?,
+            values: to_values(data)?,
         },
         "csc" => MatrixArrays::CompressedColumns {
-            col_pointers: indices(archive, "indptr")?,
-            row_indices: indices(archive, "indices")?,
-            values: numbers_of(data)?,
+            col_pointers: read_indices(archive, "indptr")?,
+            row_indices: read_indices(archive, "indices")?,
+            values: to_values(data)?,
         },
-        "coo" => coordinates(archive, data)?,
-        "dia" => diagonals(archive, data, rows, cols)?,
-        "bsr" => blocks(archive, data, rows)?,
+        "coo" => read_coo(archive, data)?,
+        "dia" => read_dia(archive, data, rows, cols)?,
+        "bsr" => read_bsr(archive, data, rows)?,
         other => {
             return Err(NumpyError::Unsupported {
                 array: "format".to_owned(),
                 found: format!("`{}`", other.chars().take(20).collect::<String>()),
-                instead: "save the matrix as `A.tocsr()`",
+                hint: "save the matrix as `A.tocsr()`",
             });
         }
     };
-    Ok(MarketMatrix { rows, cols, arrays, rhs: None })
+    Ok(RawMatrix { rows, cols, arrays, rhs: None })
 }
 
 fn required(archive: &Archive<'_>, name: &'static str) -> Result<Array<'static>, NumpyError> {
     archive.array(name)?.ok_or_else(|| {
         let names: Vec<&str> = archive.names().collect();
-        let instead = match names.len() {
-            0 => INSTEAD.to_owned(),
-            _ => format!("it has `{}`; {INSTEAD}", names.join("`, `")),
+        let hint = match names.len() {
+            0 => HINT.to_owned(),
+            _ => format!("it has `{}`; {HINT}", names.join("`, `")),
         };
-        NumpyError::Missing { array: name, instead }
+        NumpyError::Missing { array: name, hint }
     })
 }
 
-fn indices(archive: &Archive<'_>, name: &'static str) -> Result<Vec<u32>, NumpyError> {
-    indices_of(required(archive, name)?)
+fn read_indices(archive: &Archive<'_>, name: &'static str) -> Result<Vec<u32>, NumpyError> {
+    to_indices(required(archive, name)?)
 }
 
 /// `row` and `col`; newer versions may write both as `coords`, 2 by entries.
-fn coordinates(archive: &Archive<'_>, data: Array<'_>) -> Result<MatrixArrays, NumpyError> {
-    let values = numbers_of(data)?;
+fn read_coo(archive: &Archive<'_>, data: Array<'_>) -> Result<MatrixArrays, NumpyError> {
+    let values = to_values(data)?;
     let (row_indices, col_indices) = match archive.array("coords")? {
-        None => (indices(archive, "row")?, indices(archive, "col")?),
-        Some(both) => {
-            if both.shape() != [2, values.len()] {
-                return Err(both.wrong_shape(&format!("2 by {} indices", values.len())));
+        None => (read_indices(archive, "row")?, read_indices(archive, "col")?),
+        Some(coords) => {
+            if coords.shape() != [2, values.len()] {
+                return Err(coords.shape_error(&format!("2 by {} indices", values.len())));
             }
-            let places = indices_of(both)?;
-            let (rows, cols) = places.split_at(values.len());
+            let flat = to_indices(coords)?;
+            let (rows, cols) = flat.split_at(values.len());
             (rows.to_vec(), cols.to_vec())
         }
     };
@@ -76,29 +76,29 @@ fn coordinates(archive: &Archive<'_>, data: Array<'_>) -> Result<MatrixArrays, N
 }
 
 /// Row `k` of the data holds the diagonal `offsets[k]`: its entry in column `j` stands there at `j`.
-fn diagonals(
+fn read_dia(
     archive: &Archive<'_>,
     data: Array<'_>,
     rows: usize,
     cols: usize,
 ) -> Result<MatrixArrays, NumpyError> {
-    let offsets = offsets_of(&required(archive, "offsets")?)?;
+    let offsets = to_offsets(&required(archive, "offsets")?)?;
     let &[count, length] = data.shape() else {
-        return Err(data.wrong_shape("one row for each diagonal"));
+        return Err(data.shape_error("one row for each diagonal"));
     };
     if count != offsets.len() {
-        return Err(data.wrong_shape(&format!("{} diagonals, as `offsets` has", offsets.len())));
+        return Err(data.shape_error(&format!("{} diagonals, as `offsets` has", offsets.len())));
     }
     let mut sorted = offsets.clone();
     sorted.sort_unstable();
-    if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
+    if let Some(duplicate) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
         return Err(NumpyError::Shape {
             array: "offsets".to_owned(),
             expected: "each diagonal once".to_owned(),
-            found: format!("{} twice", twice[0]),
+            found: format!("{} twice", duplicate[0]),
         });
     }
-    let stored = numbers_of(data)?;
+    let stored = to_values(data)?;
     let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
     for (diagonal, offset) in offsets.into_iter().enumerate() {
         for col in 0..length.min(cols) {
@@ -115,19 +115,24 @@ fn diagonals(
 }
 
 /// Compressed rows of dense blocks, all of one size.
-fn blocks(archive: &Archive<'_>, data: Array<'_>, rows: usize) -> Result<MatrixArrays, NumpyError> {
-    let (pointers, places) = (indices(archive, "indptr")?, indices(archive, "indices")?);
+fn read_bsr(
+    archive: &Archive<'_>,
+    data: Array<'_>,
+    rows: usize,
+) -> Result<MatrixArrays, NumpyError> {
+    let (pointers, block_cols) =
+        (read_indices(archive, "indptr")?, read_indices(archive, "indices")?);
     let &[count, height, width] = data.shape() else {
-        return Err(data.wrong_shape("blocks by rows by columns"));
+        return Err(data.shape_error("blocks by rows by columns"));
     };
     let covers = (pointers.len().saturating_sub(1)).checked_mul(height) == Some(rows)
         && pointers.first() == Some(&0)
         && pointers.last().is_some_and(|&last| last as usize == count)
         && pointers.is_sorted();
-    if !covers || places.len() != count {
-        return Err(data.wrong_shape("blocks for all rows, as many as `indptr` and `indices` say"));
+    if !covers || block_cols.len() != count {
+        return Err(data.shape_error("blocks for all rows, as many as `indptr` and `indices` say"));
     }
-    let stored = numbers_of(data)?;
+    let stored = to_values(data)?;
     let (mut row_indices, mut col_indices) = (vec![], vec![]);
     let too_large = |found: usize| NumpyError::TooLarge {
         quantity: "rows or columns",
@@ -135,7 +140,7 @@ fn blocks(archive: &Archive<'_>, data: Array<'_>, rows: usize) -> Result<MatrixA
         limit: u64::from(u32::MAX),
     };
     for (block_row, ends) in pointers.windows(2).enumerate() {
-        for &block_col in &places[ends[0] as usize..ends[1] as usize] {
+        for &block_col in &block_cols[ends[0] as usize..ends[1] as usize] {
             for row in block_row * height..(block_row + 1) * height {
                 for col in block_col as usize * width..(block_col as usize + 1) * width {
                     row_indices.push(u32::try_from(row).map_err(|_| too_large(row))?);

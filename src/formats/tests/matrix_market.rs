@@ -19,14 +19,14 @@ fn check(text: &str, expected: &[&[f64]]) {
     assert_eq!(dense, expected, "{text}");
 }
 
-fn refuse(text: &str, message: &str) {
+fn assert_rejected(text: &str, message: &str) {
     assert_eq!(read(text).unwrap_err().to_string(), message, "{text}");
 }
 
 const GENERAL: &str = "%%MatrixMarket matrix coordinate real general\n";
 
 #[test]
-fn every_form_is_read() {
+fn reads_every_variant() {
     check(&format!("{GENERAL}2 2 3\n1 1 4\n2 1 -1.5e0\n2 2 .5\n"), &[&[4.0, 0.0], &[-1.5, 0.5]]);
     check(
         "%%MatrixMarket matrix coordinate integer symmetric\n2 2 3\n1 1 4\n2 1 -1\n2 2 5\n",
@@ -55,7 +55,7 @@ fn every_form_is_read() {
 }
 
 #[test]
-fn case_comments_blank_lines_and_carriage_returns_do_not_matter() {
+fn ignores_case_comments_blank_lines_and_crlf() {
     check(
         "%%matrixmarket MATRIX Coordinate REAL General\r\n% a comment\r\n\r\n  2 2 2\r\n%x\r\n1 1 1\r\n\r\n\t2\t2  2 \r\n\r\n% end",
         &[&[1.0, 0.0], &[0.0, 2.0]],
@@ -72,54 +72,57 @@ fn duplicates_are_summed() {
 }
 
 #[test]
-fn mistakes_are_named_with_line_and_column() {
-    refuse("", "line 1, column 1: expected `%%MatrixMarket`, found an empty text");
-    refuse("1 2 3\n", "line 1, column 1: expected `%%MatrixMarket`, found `1`");
-    refuse("A title\n1 2 3\n4\n", "line 1, column 1: expected `%%MatrixMarket`, found `A`");
-    refuse(
+fn syntax_errors_report_line_and_column() {
+    assert_rejected("", "line 1, column 1: expected `%%MatrixMarket`, found an empty text");
+    assert_rejected("1 2 3\n", "line 1, column 1: expected `%%MatrixMarket`, found `1`");
+    assert_rejected(
+        "A title\n1 2 3\n4\n",
+        "line 1, column 1: expected `%%MatrixMarket`, found `A`",
+    );
+    assert_rejected(
         "%%MatrixMarket vector coordinate real general\n",
         "line 1, column 16: expected `matrix`, found `vector`",
     );
-    refuse(
+    assert_rejected(
         GENERAL,
         "line 1, column 1: expected the line of sizes: rows, columns, entries, found the end of the text",
     );
-    refuse(
+    assert_rejected(
         &format!("{GENERAL}2 2 1\n0 1 4\n"),
         "line 3, column 1: expected a row index between 1 and 2, counted from 1, found `0`",
     );
-    refuse(
+    assert_rejected(
         &format!("{GENERAL}2 2 1\n1 3 4\n"),
         "line 3, column 3: expected a column index between 1 and 2, found `3`",
     );
-    refuse(
+    assert_rejected(
         &format!("{GENERAL}2 2 1\n1 1 four\n"),
         "line 3, column 5: expected a number, found `four`",
     );
-    refuse(
+    assert_rejected(
         &format!("{GENERAL}2 2 1\n1 1 nan\n"),
         "line 3, column 5: expected a finite number, found `nan`",
     );
-    refuse(
+    assert_rejected(
         &format!("{GENERAL}2 2 1\n1 1 1e999\n"),
         "line 3, column 5: expected a finite number, found `1e999`",
     );
-    refuse(
+    assert_rejected(
         &format!("{GENERAL}2 2 1\n1 1 1 1\n"),
         "line 3, column 7: expected the end of the line, found `1`",
     );
-    refuse(
+    assert_rejected(
         "%%MatrixMarket matrix coordinate integer general\n1 1 1\n1 1 1.5\n",
         "line 3, column 5: expected an integer of at most 2^53, as the header promises, found `1.5`",
     );
-    refuse(
+    assert_rejected(
         "%%MatrixMarket matrix coordinate real skew-symmetric\n2 2 1\n1 1 1\n",
         "line 3, column 5: expected 0 on the diagonal of a skew-symmetric matrix, found `1`",
     );
 }
 
 #[test]
-fn lines_that_contradict_the_header_are_told_with_what_it_promises() {
+fn header_mismatch_reports_declared_format() {
     let pattern = "%%MatrixMarket matrix coordinate pattern general\n";
     for (text, message) in [
         (
@@ -143,13 +146,13 @@ fn lines_that_contradict_the_header_are_told_with_what_it_promises() {
             "line 3: the header promises a value on each line, found the end of the line; write `pattern` if all are 1",
         ),
     ] {
-        refuse(&text, message);
+        assert_rejected(&text, message);
     }
 }
 
 /// What SciPy 1.17 reads, by `scipy.io.mmread(io.BytesIO(text)).toarray()`.
 #[test]
-fn texts_are_read_as_scipy_reads_them() {
+fn parsing_matches_scipy() {
     check(
         &format!("{GENERAL}%\n\n% c\n3 3 3\n1 1 2.5\n\n2 2 1.0D+00\n3 1 -.5 % note\n"),
         &[&[2.5, 0.0, 0.0], &[0.0, 1.0, 0.0], &[-0.5, 0.0, 0.0]],
@@ -174,7 +177,7 @@ fn texts_are_read_as_scipy_reads_them() {
 
 /// SciPy drops such exponents, and reads 2.5, 1 and 1.
 #[test]
-fn numbers_are_read_as_fortran_writes_them() {
+fn reads_fortran_exponents() {
     for (number, value) in [
         ("2.5D-01", 0.25),
         ("1.0d0", 1.0),
@@ -192,13 +195,13 @@ fn numbers_are_read_as_fortran_writes_them() {
 }
 
 #[test]
-fn a_byte_order_mark_is_passed_over() {
+fn skips_byte_order_mark() {
     check(&format!("\u{feff}{GENERAL}1 1 1\n1 1 7\n"), &[&[7.0]]);
     assert_eq!(read_rhs("\u{feff}7\n".as_bytes(), 1).unwrap(), [7.0]);
 }
 
 #[test]
-fn a_pair_across_the_diagonal_counts_once_and_must_agree() {
+fn mirrored_entries_are_deduplicated_and_must_agree() {
     let symmetric = "%%MatrixMarket matrix coordinate real symmetric\n";
     let skew = "%%MatrixMarket matrix coordinate real skew-symmetric\n";
     check(
@@ -206,23 +209,23 @@ fn a_pair_across_the_diagonal_counts_once_and_must_agree() {
         &[&[2.0, -1.0], &[-1.0, 2.0]],
     );
     check(&format!("{skew}2 2 3\n1 2 -3\n2 1 3\n2 2 0\n"), &[&[0.0, -3.0], &[3.0, 0.0]]);
-    refuse(
+    assert_rejected(
         &format!("{symmetric}3 3 3\n3 1 2\n1 3 2.5\n2 2 2\n"),
         "(3, 1) is 2 and (1, 3) is 2.5, but the matrix is declared symmetric; declare it general if both count",
     );
-    refuse(
+    assert_rejected(
         &format!("{skew}2 2 2\n1 2 3\n2 1 3\n"),
         "(2, 1) is 3 and (1, 2) is 3, but the matrix is declared skew-symmetric; declare it general if both count",
     );
 }
 
 #[test]
-fn other_kinds_of_files_are_named_with_what_to_do() {
+fn other_file_formats_are_rejected_with_a_hint() {
     let mut tar = vec![0; 512];
     tar[..9].copy_from_slice(b"A/A.mtx\0\0");
     tar[257..262].copy_from_slice(b"ustar");
     tar.extend_from_slice(GENERAL.as_bytes());
-    for (bytes, named, hint) in [
+    for (bytes, kind, hint) in [
         (&b"MATLAB 5.0 MAT-file, Platform: GLNXA64"[..], "MATLAB", "loadmat"),
         (b"\x7fELF\x02\x01\x01\0\0", "binary file", "Matrix Market"),
         (b"\x89HDF\r\n\x1a\n", "HDF5", "mmwrite"),
@@ -236,55 +239,58 @@ fn other_kinds_of_files_are_named_with_what_to_do() {
             read_rhs(bytes, 1).unwrap_err(),
         ] {
             let message = error.to_string();
-            assert!(message.contains(named) && message.contains(hint), "{message}");
+            assert!(message.contains(kind) && message.contains(hint), "{message}");
         }
     }
 }
 
 #[test]
-fn counts_that_do_not_match_are_refused() {
-    refuse(
+fn wrong_entry_count_is_rejected() {
+    assert_rejected(
         &format!("{GENERAL}2 2 3\n1 1 1\n2 2 1\n"),
         "the text ends after line 4 with 2 entries, expected 3",
     );
-    refuse(&format!("{GENERAL}2 2 1\n1 1 1\n2 2 1\n"), "line 4: expected 1 entries, found more");
-    refuse(
+    assert_rejected(
+        &format!("{GENERAL}2 2 1\n1 1 1\n2 2 1\n"),
+        "line 4: expected 1 entries, found more",
+    );
+    assert_rejected(
         "%%MatrixMarket matrix array real general\n2 2\n1\n2\n3\n",
         "the text ends after line 5 with 3 values, expected 4",
     );
-    refuse(
+    assert_rejected(
         "%%MatrixMarket matrix array real symmetric\n2 2\n1\n2\n2\n3\n",
         "line 6: expected 3 values on and below the diagonal, found more",
     );
 }
 
 #[test]
-fn complex_and_array_pattern_are_refused_with_a_way_out() {
-    refuse(
+fn complex_and_array_pattern_are_rejected_with_a_hint() {
+    assert_rejected(
         "%%MatrixMarket matrix coordinate complex general\n",
         "line 1: `complex` is not supported; write it as the real system [Re A, -Im A; Im A, Re A] of twice the size",
     );
-    refuse(
+    assert_rejected(
         "%%MatrixMarket matrix array pattern general\n",
         "line 1: `array pattern` is not supported; an array has values: write `array real`",
     );
 }
 
 #[test]
-fn a_claim_alone_allocates_nothing() {
-    refuse(
+fn declared_size_does_not_allocate() {
+    assert_rejected(
         &format!("{GENERAL}3 3 1000000000000\n"),
         "line 2: 1000000000000 entries, the limit is 500000000",
     );
-    refuse(
+    assert_rejected(
         &format!("{GENERAL}3 3 99999999999999999999999\n"),
         "line 2: 18446744073709551615 entries, the limit is 500000000",
     );
-    refuse(
+    assert_rejected(
         "%%MatrixMarket matrix array real general\n4000000000 4000000000\n",
         "line 2: 16000000000000000000 entries, the limit is 500000000",
     );
-    refuse(
+    assert_rejected(
         &format!("{GENERAL}3 3 400000000\n1 1 1\n"),
         "the text ends after line 3 with 1 entries, expected 400000000",
     );
@@ -297,7 +303,7 @@ fn a_claim_alone_allocates_nothing() {
 }
 
 #[test]
-fn a_claimed_order_allocates_no_right_hand_side() {
+fn declared_order_does_not_allocate_rhs() {
     let order = 4_294_967_295;
     let text = format!("{GENERAL}{order} 1 1\n1 1 1\n");
     assert_eq!(
@@ -309,14 +315,14 @@ fn a_claimed_order_allocates_no_right_hand_side() {
 }
 
 #[test]
-fn a_line_without_end_is_refused() {
+fn overlong_line_is_rejected() {
     let text = format!("{GENERAL}% {}", "x".repeat(200_000));
     let message = read(&text).unwrap_err().to_string();
     assert_eq!(message, "line 2: 65537 bytes or more, the limit is 65536");
 }
 
 #[test]
-fn a_right_hand_side_comes_as_market_or_as_plain_numbers() {
+fn reads_rhs_as_matrix_market_or_plain_text() {
     for text in [
         "%%MatrixMarket matrix array real general\n3 1\n1\n0\n2.5\n",
         "%%MatrixMarket matrix coordinate real general\n3 1 3\n3 1 2\n1 1 1\n3 1 .5\n",
@@ -328,7 +334,7 @@ fn a_right_hand_side_comes_as_market_or_as_plain_numbers() {
 }
 
 #[test]
-fn a_right_hand_side_of_another_size_is_refused() {
+fn rhs_of_wrong_size_is_rejected() {
     for (text, message) in [
         (
             "%%MatrixMarket matrix array real general\n2 1\n1\n2\n",
@@ -355,7 +361,7 @@ fn a_right_hand_side_of_another_size_is_refused() {
 }
 
 #[test]
-fn a_symmetric_matrix_is_written_as_its_lower_half() {
+fn symmetric_matrix_is_written_as_lower_triangle() {
     let dense = MatrixArrays::Dense { values: vec![2.0, 1e-300, 1e-300, 0.1] };
     let mut text = vec![];
     let comments = ["two lines\nof comment".to_owned()];
@@ -372,24 +378,24 @@ fn finite() -> impl Strategy<Value = f64> {
 
 proptest! {
     #[test]
-    fn matrices_and_vectors_round_trip_to_the_bit(
+    fn matrices_and_vectors_round_trip_exactly(
         n in 1usize..9,
         entries in proptest::collection::btree_map((0u32..8, 0u32..8), finite(), 0..40),
         mirrored in any::<bool>(),
     ) {
-        let mut kept: Vec<(u32, u32, f64)> = vec![];
+        let mut is_data: Vec<(u32, u32, f64)> = vec![];
         for ((row, col), value) in entries {
             if (row as usize) < n && (col as usize) < n && (!mirrored || col <= row) {
-                kept.push((row, col, value));
+                is_data.push((row, col, value));
                 if mirrored && col < row {
-                    kept.push((col, row, value));
+                    is_data.push((col, row, value));
                 }
             }
         }
         let matrix = assemble(n, n, MatrixArrays::Coordinates {
-            row_indices: kept.iter().map(|entry| entry.0).collect(),
-            col_indices: kept.iter().map(|entry| entry.1).collect(),
-            values: kept.iter().map(|entry| entry.2).collect(),
+            row_indices: is_data.iter().map(|entry| entry.0).collect(),
+            col_indices: is_data.iter().map(|entry| entry.1).collect(),
+            values: is_data.iter().map(|entry| entry.2).collect(),
         }).unwrap();
         let mut text = vec![];
         write_matrix(&mut text, &matrix, &[]).unwrap();
@@ -398,7 +404,7 @@ proptest! {
         let bits = |matrix: &CsrMatrix| matrix.data().iter().map(|v| v.to_bits()).collect::<Vec<_>>();
         prop_assert_eq!(bits(&back), bits(&matrix));
 
-        let vector: Vec<f64> = kept.iter().map(|entry| entry.2).collect();
+        let vector: Vec<f64> = is_data.iter().map(|entry| entry.2).collect();
         let mut text = vec![];
         write_vector(&mut text, &vector, &[]).unwrap();
         let back = read_rhs(&text[..], vector.len()).unwrap();
@@ -408,15 +414,15 @@ proptest! {
 
 /// Longer than a block, with comments, blank lines and both kinds of line ends strewn in; `spoiled` lines
 /// (from 0, among those after the sizes) hold something else.
-fn long_text(entries: usize, claimed: usize, spoiled: &[(usize, &str)]) -> String {
-    let mut text = format!("{GENERAL}{entries} {entries} {claimed}\n");
-    for at in 0..entries {
-        let spoil = spoiled.iter().find(|(line, _)| *line == at);
-        let line = match (spoil, at % 1_000) {
-            (Some((_, spoil)), _) => (*spoil).to_owned(),
+fn long_text(entries: usize, declared: usize, corrupted: &[(usize, &str)]) -> String {
+    let mut text = format!("{GENERAL}{entries} {entries} {declared}\n");
+    for index in 0..entries {
+        let replacement = corrupted.iter().find(|(line, _)| *line == index);
+        let line = match (replacement, index % 1_000) {
+            (Some((_, replacement)), _) => (*replacement).to_owned(),
             (None, 7) => "% a comment\n".to_owned(),
             (None, 8) => "\r\n".to_owned(),
-            (None, _) => format!("{} {} {}.5\r\n", at + 1, entries - at, at),
+            (None, _) => format!("{} {} {}.5\r\n", index + 1, entries - index, index),
         };
         text += &line;
         if !line.ends_with('\n') {
@@ -427,46 +433,48 @@ fn long_text(entries: usize, claimed: usize, spoiled: &[(usize, &str)]) -> Strin
 }
 
 #[test]
-fn a_long_text_is_read_in_pieces_as_if_it_was_read_line_by_line() {
+fn chunked_parsing_matches_sequential_parsing() {
     let entries = 200_000;
-    let kept = || (0..entries).filter(|at| !(7..=8).contains(&(at % 1_000)));
-    let text = long_text(entries, kept().count(), &[]);
+    let data_lines = || (0..entries).filter(|index| !(7..=8).contains(&(index % 1_000)));
+    let text = long_text(entries, data_lines().count(), &[]);
     assert!(text.len() > 3 << 20, "{} bytes are one block", text.len());
     let read = read_matrix(text.as_bytes(), ReadLimits::default()).unwrap();
     let expected = MatrixArrays::Coordinates {
-        row_indices: kept().map(|at| at as u32).collect(),
-        col_indices: kept().map(|at| (entries - at - 1) as u32).collect(),
-        values: kept().map(|at| at as f64 + 0.5).collect(),
+        row_indices: data_lines().map(|index| index as u32).collect(),
+        col_indices: data_lines().map(|index| (entries - index - 1) as u32).collect(),
+        values: data_lines().map(|index| index as f64 + 0.5).collect(),
     };
     assert!(read.arrays == expected);
     // However the text arrives.
-    let trickling = std::io::BufReader::with_capacity(97, text.as_bytes());
-    assert!(read_matrix(trickling, ReadLimits::default()).unwrap().arrays == expected);
+    let small_buffer = std::io::BufReader::with_capacity(97, text.as_bytes());
+    assert!(read_matrix(small_buffer, ReadLimits::default()).unwrap().arrays == expected);
 }
 
 #[test]
-fn the_first_mistake_of_a_long_text_is_the_one_that_is_named() {
+fn chunked_parsing_reports_the_first_error() {
     let entries = 200_000;
-    let lines = (0..entries).filter(|at| !(7..=8).contains(&(at % 1_000))).count();
-    let found = |claimed: usize, spoiled: &[(usize, &str)]| {
-        let text = long_text(entries, claimed, spoiled);
+    let lines = (0..entries).filter(|index| !(7..=8).contains(&(index % 1_000))).count();
+    let error_message = |declared: usize, corrupted: &[(usize, &str)]| {
+        let text = long_text(entries, declared, corrupted);
         read_matrix(text.as_bytes(), ReadLimits::default()).unwrap_err().to_string()
     };
-    let mistakes = [(190_001, "1 1"), (150_123, "1  x 1"), (150_124, "0 1 1")];
+    let bad_lines = [(190_001, "1 1"), (150_123, "1  x 1"), (150_124, "0 1 1")];
     assert_eq!(
-        found(lines, &mistakes),
+        error_message(lines, &bad_lines),
         "line 150126, column 4: expected a column index between 1 and 200000, found `x`"
     );
     assert_eq!(
-        found(lines - 1, &[]),
+        error_message(lines - 1, &[]),
         "line 200002: expected 199599 entries, found more".to_owned()
     );
     // What follows the last entry is too much before it is anything else.
-    assert_eq!(found(10, &mistakes), "line 15: expected 10 entries, found more");
+    assert_eq!(error_message(10, &bad_lines), "line 15: expected 10 entries, found more");
     assert_eq!(
-        found(lines + 2, &[]),
+        error_message(lines + 2, &[]),
         "the text ends after line 200002 with 199600 entries, expected 199602"
     );
     let long = format!("% {}", "x".repeat(1 << 16));
-    assert!(found(lines, &[(170_000, &long)]).starts_with("line 170003: 65537 bytes or more"));
+    assert!(
+        error_message(lines, &[(170_000, &long)]).starts_with("line 170003: 65537 bytes or more")
+    );
 }

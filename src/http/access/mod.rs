@@ -2,10 +2,10 @@
 //! the node: its caller's rights, tenant and limits hold for whatever is asked through it.
 
 mod authenticator;
-mod link;
 mod proxies;
 mod rule;
 mod signatures;
+mod signed_link;
 mod tokens;
 
 use std::future::pending;
@@ -23,44 +23,48 @@ use actix_web::{Error, FromRequest, HttpMessage, HttpRequest};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-pub use authenticator::{Authenticator, Credential, KeySource, KeySourceFault, StreamPlace};
-pub use link::LinkSecret;
-pub use proxies::Proxy;
+pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, StreamPermit};
+pub use proxies::TrustedProxy;
 pub use rule::{AccessRule, AccessRules};
+pub use signed_link::LinkSecret;
 
-use crate::http::access::authenticator::Pass;
+use crate::http::access::authenticator::Identity;
 use crate::http::access::proxies::client_address;
 use crate::http::error::HttpProblem;
-use crate::http::shared::Shared;
+use crate::http::state::AppState;
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::{Node, NodeError};
 use crate::policy::access::Tenant;
-use crate::policy::quota::{Standing, Subject};
+use crate::policy::quota::{QuotaState, Subject};
 use crate::protocol::frame::{End, EndReason};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::moment::Moment;
 
 /// How often it is looked whether whoever has a stream open may still have it.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const REVALIDATION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a stream goes on while the issuer of its token does not answer.
-const UNCONFIRMED_MAX: Duration = Duration::from_secs(300);
+const ISSUER_OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 /// The way to the node. Only an [`Access`] leads through it.
-pub struct Door {
+pub struct AccessControl {
     node: Node,
     /// None where everybody may do everything.
     authenticator: Option<Arc<Authenticator>>,
-    proxies: Vec<Proxy>,
+    proxies: Vec<TrustedProxy>,
 }
 
-impl Door {
-    pub fn new(node: Node, authenticator: Option<Arc<Authenticator>>, proxies: Vec<Proxy>) -> Self {
+impl AccessControl {
+    pub fn new(
+        node: Node,
+        authenticator: Option<Arc<Authenticator>>,
+        proxies: Vec<TrustedProxy>,
+    ) -> Self {
         Self { node, authenticator, proxies }
     }
 
     /// Whether everybody may do everything.
-    pub fn is_open(&self) -> bool {
+    pub fn is_disabled(&self) -> bool {
         self.authenticator.is_none()
     }
 
@@ -76,25 +80,25 @@ impl Door {
 pub struct Access {
     /// The node as this caller may use it.
     pub node: Node,
-    pub shared: Data<Shared>,
+    pub state: Data<AppState>,
     rule: AccessRule,
-    visitor: Option<Rc<Visitor>>,
+    auth: Option<Rc<AuthContext>>,
 }
 
 /// A caller who had to say who he is.
-struct Visitor {
+struct AuthContext {
     authenticator: Arc<Authenticator>,
     credential: Credential,
-    pass: Pass,
+    identity: Identity,
     address: Option<Subject>,
-    came: Moment,
+    authenticated_at: Moment,
 }
 
 impl Deref for Access {
-    type Target = Shared;
+    type Target = AppState;
 
-    fn deref(&self) -> &Shared {
-        &self.shared
+    fn deref(&self) -> &AppState {
+        &self.state
     }
 }
 
@@ -104,7 +108,7 @@ impl FromRequest for Access {
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
         let request = request.clone();
-        async move { Ok(Self::of(&request).await?) }.boxed_local()
+        async move { Ok(Self::authenticate(&request).await?) }.boxed_local()
     }
 }
 
@@ -115,7 +119,7 @@ impl Access {
     /// # Errors
     /// 403.
     pub fn authorize(&self) -> Result<(), NodeError> {
-        self.rule.right.map_or(Ok(()), |right| self.node.require(right))
+        self.rule.permission.map_or(Ok(()), |permission| self.node.require(permission))
     }
 
     /// Makes reads and updates fail unless their session contains `version`.
@@ -124,64 +128,80 @@ impl Access {
         Self { node: self.node.at_least(version), ..self }
     }
 
-    async fn of(request: &HttpRequest) -> Result<Self, Problem> {
-        let (door, shared) = (request.app_data::<Data<Door>>(), request.app_data::<Data<Shared>>());
-        let (door, shared) = door.zip(shared).expect("every server has both");
-        let (shared, rule) = (shared.clone(), AccessRule::of(request));
-        let Some(authenticator) = &door.authenticator else {
+    async fn authenticate(request: &HttpRequest) -> Result<Self, Problem> {
+        let (control, state) =
+            (request.app_data::<Data<AccessControl>>(), request.app_data::<Data<AppState>>());
+        let (control, state) = control.zip(state).expect("every server has both");
+        let (state, rule) = (state.clone(), AccessRule::for_request(request));
+        let Some(authenticator) = &control.authenticator else {
             if request.headers().contains_key("x-forwarded-for") {
-                static TOLD: Once = Once::new();
-                TOLD.call_once(|| {
+                static PROXY_WARNING: Once = Once::new();
+                PROXY_WARNING.call_once(|| {
                     tracing::warn!(
                         "requests come through a proxy, and everybody who reaches it may do everything: \
                          start with --access to know who asks"
                     );
                 });
             }
-            return Ok(Self { node: door.node.clone(), shared, rule, visitor: None });
+            return Ok(Self { node: control.node.clone(), state, rule, auth: None });
         };
         let header = request.headers().get(AUTHORIZATION);
-        let credential = Credential::of(header, request.query_string());
-        let address = client_address(request, &door.proxies).map(Subject::of_address);
-        let shown = credential.as_ref().ok().and_then(Option::as_ref);
-        let (admitted, standing) =
-            authenticator.admit(shown, address.as_ref(), rule.is_rate_limited).await;
-        request.extensions_mut().insert(standing);
-        let (credential, pass) = (credential?, admitted?);
+        let credential = Credential::from_request_parts(header, request.query_string());
+        let address = client_address(request, &control.proxies).map(Subject::from_address);
+        let presented = credential.as_ref().ok().and_then(Option::as_ref);
+        let (result, quota_states) =
+            authenticator.authenticate(presented, address.as_ref(), rule.is_rate_limited).await;
+        request.extensions_mut().insert(quota_states);
+        let (credential, identity) = (credential?, result?);
         let authenticator = Arc::clone(authenticator);
-        let node = door.node.for_caller(Arc::clone(&pass.caller));
-        let came = shared.clock.now();
+        let node = control.node.for_caller(Arc::clone(&identity.caller));
+        let authenticated_at = state.clock.now();
         let credential = credential.expect("whoever shows nothing is not let in");
-        let visitor = Some(Rc::new(Visitor { authenticator, credential, pass, address, came }));
-        Ok(Self { node, shared, rule, visitor })
+        let auth = Some(Rc::new(AuthContext {
+            authenticator,
+            credential,
+            identity,
+            address,
+            authenticated_at,
+        }));
+        Ok(Self { node, state, rule, auth })
     }
 
     /// The same caller with his next token, which takes the place of the one that is about to end.
     ///
     /// # Errors
     /// It is not valid, or is somebody else's.
-    pub async fn renewed(&self, token: String) -> Result<Self, Problem> {
-        let Some(visitor) = &self.visitor else { return Ok(self.clone()) };
-        let Visitor { authenticator, pass: before, address, .. } = &**visitor;
+    pub async fn reauthenticate(&self, token: String) -> Result<Self, Problem> {
+        let Some(auth) = &self.auth else { return Ok(self.clone()) };
+        let AuthContext { authenticator, identity: previous, address, .. } = &**auth;
         let credential = Credential::Bearer(token);
-        let (admitted, _) = authenticator.admit(Some(&credential), address.as_ref(), true).await;
-        let pass = admitted?;
-        let (now, then) = (&pass.caller, &before.caller);
-        let is_same = match then.only {
+        let (result, _) =
+            authenticator.authenticate(Some(&credential), address.as_ref(), true).await;
+        let identity = result?;
+        let (new_caller, old_caller) = (&identity.caller, &previous.caller);
+        let is_same = match old_caller.session_scope {
             // Whoever came by a link shows his own key afterwards.
-            Some(session) => now.sees(session, &then.tenant),
-            None => (&now.tenant, &now.name) == (&then.tenant, &then.name),
+            Some(session) => new_caller.can_access(session, &old_caller.tenant),
+            None => {
+                (&new_caller.tenant, &new_caller.name) == (&old_caller.tenant, &old_caller.name)
+            }
         };
-        if !is_same || !now.rights.include(then.rights) {
+        if !is_same || !new_caller.permissions.contains_all(old_caller.permissions) {
             let detail = "the token is somebody else's, or allows less than the one before";
             return Err(Problem::new(ProblemKind::InvalidCredentials, detail)
-                .with_way_out("open a socket of its own for it"));
+                .with_hint("open a socket of its own for it"));
         }
-        let node = self.node.for_caller(Arc::clone(&pass.caller));
+        let node = self.node.for_caller(Arc::clone(&identity.caller));
         let (authenticator, address) = (Arc::clone(authenticator), address.clone());
-        let came = self.clock.now();
-        let visitor = Some(Rc::new(Visitor { authenticator, credential, pass, address, came }));
-        Ok(Self { node, shared: self.shared.clone(), rule: self.rule, visitor })
+        let authenticated_at = self.clock.now();
+        let auth = Some(Rc::new(AuthContext {
+            authenticator,
+            credential,
+            identity,
+            address,
+            authenticated_at,
+        }));
+        Ok(Self { node, state: self.state.clone(), rule: self.rule, auth })
     }
 
     /// To be asked before something is done that was asked for long ago: a body may take its time, and so may a solution
@@ -189,15 +209,15 @@ impl Access {
     ///
     /// # Errors
     /// 401 where the caller may no longer do what he could do when he came.
-    pub async fn confirm(&self) -> Result<(), Problem> {
-        let Some(visitor) = &self.visitor else { return Ok(()) };
-        if self.clock.now().since(visitor.came) < CHECK_INTERVAL {
+    pub async fn revalidate(&self) -> Result<(), Problem> {
+        let Some(auth) = &self.auth else { return Ok(()) };
+        if self.clock.now().since(auth.authenticated_at) < REVALIDATION_INTERVAL {
             return Ok(());
         }
-        let found = visitor.authenticator.identify(&visitor.credential).await?;
-        match found.caller == visitor.pass.caller {
+        let found = auth.authenticator.identify(&auth.credential).await?;
+        match found.caller == auth.identity.caller {
             true => Ok(()),
-            false => Err(changed_rights()),
+            false => Err(permissions_changed()),
         }
     }
 
@@ -205,53 +225,59 @@ impl Access {
     ///
     /// # Errors
     /// 429.
-    pub fn count(&self) -> Result<(), Problem> {
-        let Some(visitor) = &self.visitor else { return Ok(()) };
-        visitor.authenticator.count(&visitor.pass, visitor.address.as_ref())
+    pub fn check_rate_limit(&self) -> Result<(), Problem> {
+        let Some(auth) = &self.auth else { return Ok(()) };
+        auth.authenticator.check_rate_limit(&auth.identity, auth.address.as_ref())
     }
 
     /// A place for something that stays open.
     ///
     /// # Errors
     /// 429 where the caller has as many open as he may.
-    pub fn enter(&self) -> Result<Option<StreamPlace>, Problem> {
-        let Some(visitor) = &self.visitor else { return Ok(None) };
-        visitor.authenticator.enter(&visitor.pass, visitor.address.as_ref()).map(Some)
+    pub fn acquire_stream_permit(&self) -> Result<Option<StreamPermit>, Problem> {
+        let Some(auth) = &self.auth else { return Ok(None) };
+        auth.authenticator.acquire_stream_permit(&auth.identity, auth.address.as_ref()).map(Some)
     }
 
     /// Resolves when the caller may no longer do what he could do when he came: his token has ended or was revoked, his
     /// key was taken out, or his rights have changed.
-    pub async fn ended(self) -> Problem {
-        let Some(visitor) = &self.visitor else { return pending().await };
-        let Visitor { authenticator, credential, pass, .. } = &**visitor;
-        let (mut expires_s, mut confirmed) = (pass.expires_s, self.clock.now());
+    pub async fn revoked(self) -> Problem {
+        let Some(auth) = &self.auth else { return pending().await };
+        let AuthContext { authenticator, credential, identity, .. } = &**auth;
+        let (mut expires_s, mut validated_at) = (identity.expires_s, self.clock.now());
         loop {
             let now = Duration::from_micros(self.clock.wall().unix_microseconds.unsigned_abs());
-            let left = expires_s.map(|at| Duration::from_secs(at).saturating_sub(now));
-            self.clock.sleep(left.map_or(CHECK_INTERVAL, |left| left.min(CHECK_INTERVAL))).await;
+            let remaining = expires_s.map(|at| Duration::from_secs(at).saturating_sub(now));
+            self.clock
+                .sleep(remaining.map_or(REVALIDATION_INTERVAL, |remaining| {
+                    remaining.min(REVALIDATION_INTERVAL)
+                }))
+                .await;
             match authenticator.identify(credential).await {
-                Ok(found) if found.caller == pass.caller => {
-                    (expires_s, confirmed) = (found.expires_s, self.clock.now());
+                Ok(found) if found.caller == identity.caller => {
+                    (expires_s, validated_at) = (found.expires_s, self.clock.now());
                 }
-                Ok(_) => return changed_rights(),
+                Ok(_) => return permissions_changed(),
                 // Whoever cannot be asked for a while ends nothing.
-                Err(unknown) if unknown.kind == ProblemKind::IssuerUnavailable => {
-                    let is_over = left.is_some_and(|left| left.is_zero());
-                    if is_over || self.clock.now().since(confirmed) > UNCONFIRMED_MAX {
-                        return unknown;
+                Err(unavailable) if unavailable.kind == ProblemKind::IssuerUnavailable => {
+                    let is_expired = remaining.is_some_and(|remaining| remaining.is_zero());
+                    if is_expired
+                        || self.clock.now().since(validated_at) > ISSUER_OUTAGE_GRACE_PERIOD
+                    {
+                        return unavailable;
                     }
                 }
-                Err(refused) => return refused,
+                Err(problem) => return problem,
             }
         }
     }
 
     /// Resolves to the end of a stream when the caller may no longer follow it; none where everybody may.
-    pub fn end_of_stream(&self, session: SessionId) -> Option<LocalBoxFuture<'static, End>> {
-        self.visitor.as_ref()?;
+    pub fn end_on_revocation(&self, session: SessionId) -> Option<LocalBoxFuture<'static, End>> {
+        self.auth.as_ref()?;
         let access = self.clone();
-        let ended = async move {
-            let problem = access.clone().ended().await;
+        let end_frame = async move {
+            let problem = access.clone().revoked().await;
             // He could still ask for it a moment ago.
             let status = access.node.status(session).await.ok();
             End {
@@ -264,52 +290,52 @@ impl Access {
                 flops: status.as_ref().map_or(0, |status| status.flops),
             }
         };
-        Some(ended.boxed_local())
+        Some(end_frame.boxed_local())
     }
 
     /// A link with which anybody may read this session, and when it ends, in seconds since 1970; none where nobody needs
     /// one.
-    pub fn link(
+    pub fn create_link(
         &self,
         session: SessionId,
         tenant: &Tenant,
-        valid: Duration,
+        lifetime: Duration,
     ) -> Option<(String, u64)> {
-        let Visitor { authenticator, pass, .. } = &**self.visitor.as_ref()?;
-        Some(authenticator.link(session, tenant, valid, pass))
+        let AuthContext { authenticator, identity, .. } = &**self.auth.as_ref()?;
+        Some(authenticator.create_link(session, tenant, lifetime, identity))
     }
 }
 
-fn changed_rights() -> Problem {
+fn permissions_changed() -> Problem {
     let detail = "the rights of the key or token have changed";
     Problem::new(ProblemKind::InvalidCredentials, detail)
 }
 
 /// Tells callers how they stand with their quotas (IETF draft `ratelimit-headers`, revision 12).
-pub async fn tell_quotas<B: MessageBody>(
+pub async fn add_rate_limit_headers<B: MessageBody>(
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<B>, Error> {
     let mut response = next.call(request).await?;
-    let standing = response.request().extensions_mut().remove::<Vec<Standing>>();
-    write_quotas(response.headers_mut(), &standing.unwrap_or_default());
+    let quota_states = response.request().extensions_mut().remove::<Vec<QuotaState>>();
+    write_rate_limit_headers(response.headers_mut(), &quota_states.unwrap_or_default());
     Ok(response)
 }
 
-fn write_quotas(headers: &mut HeaderMap, standing: &[Standing]) {
-    if standing.is_empty() {
+fn write_rate_limit_headers(headers: &mut HeaderMap, quota_states: &[QuotaState]) {
+    if quota_states.is_empty() {
         return;
     }
-    let listed = |of: fn(&Standing) -> String| {
-        let text = standing.iter().map(of).collect::<Vec<_>>().join(", ");
+    let list_header = |format_item: fn(&QuotaState) -> String| {
+        let text = quota_states.iter().map(format_item).collect::<Vec<_>>().join(", ");
         HeaderValue::from_str(&text).expect("names and numbers")
     };
-    let policies = listed(|Standing { policy, quota, .. }| {
+    let policies = list_header(|QuotaState { policy, quota, .. }| {
         format!("\"{policy}\";q={};w={}", quota.requests, quota.window.as_secs())
     });
-    let left = listed(|Standing { policy, remaining, full_after, .. }| {
+    let usage = list_header(|QuotaState { policy, remaining, full_after, .. }| {
         format!("\"{policy}\";r={remaining};t={}", full_after.as_secs_f64().ceil())
     });
     headers.insert(HeaderName::from_static("ratelimit-policy"), policies);
-    headers.insert(HeaderName::from_static("ratelimit"), left);
+    headers.insert(HeaderName::from_static("ratelimit"), usage);
 }

@@ -7,36 +7,37 @@ use actix_web::HttpRequest;
 
 /// A proxy that may say for whom it asks, or a network of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Proxy {
+pub struct TrustedProxy {
     address: IpAddr,
     /// How many of its first bits count.
-    bits: u8,
+    prefix_len: u8,
 }
 
-impl FromStr for Proxy {
+impl FromStr for TrustedProxy {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const EXPECTED: &str = "expected an address or a network, such as 10.0.0.7 or 10.0.0.0/8";
-        let (address, bits) = match text.split_once('/') {
-            Some((address, bits)) => (address, Some(bits)),
+        let (address, prefix_len) = match text.split_once('/') {
+            Some((address, prefix_len)) => (address, Some(prefix_len)),
             None => (text, None),
         };
         let address: IpAddr = address.parse().map_err(|_| EXPECTED)?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Ok(most), |bits| bits.parse().map_err(|_| EXPECTED))?;
-        if bits > most { Err(EXPECTED) } else { Ok(Self { address, bits }) }
+        let max_len = if address.is_ipv4() { 32 } else { 128 };
+        let prefix_len = prefix_len
+            .map_or(Ok(max_len), |prefix_len| prefix_len.parse().map_err(|_| EXPECTED))?;
+        if prefix_len > max_len { Err(EXPECTED) } else { Ok(Self { address, prefix_len }) }
     }
 }
 
-impl Proxy {
-    fn is(&self, address: IpAddr) -> bool {
+impl TrustedProxy {
+    fn contains(&self, address: IpAddr) -> bool {
         let differs = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => {
-                (own.to_bits() ^ other.to_bits()).leading_zeros() < u32::from(self.bits)
+            (IpAddr::V4(network), IpAddr::V4(other)) => {
+                (network.to_bits() ^ other.to_bits()).leading_zeros() < u32::from(self.prefix_len)
             }
-            (IpAddr::V6(own), IpAddr::V6(other)) => {
-                (own.to_bits() ^ other.to_bits()).leading_zeros() < u32::from(self.bits)
+            (IpAddr::V6(network), IpAddr::V6(other)) => {
+                (network.to_bits() ^ other.to_bits()).leading_zeros() < u32::from(self.prefix_len)
             }
             _ => true,
         };
@@ -46,8 +47,8 @@ impl Proxy {
 
 /// Whoever asks: the peer, or where that is a trusted proxy, the last in `X-Forwarded-For` that is none. What stands
 /// before it was written by somebody whom nobody knows.
-pub fn client_address(request: &HttpRequest, proxies: &[Proxy]) -> Option<IpAddr> {
-    let is_trusted = |address: IpAddr| proxies.iter().any(|proxy| proxy.is(address));
+pub fn client_address(request: &HttpRequest, proxies: &[TrustedProxy]) -> Option<IpAddr> {
+    let is_trusted = |address: IpAddr| proxies.iter().any(|proxy| proxy.contains(address));
     let mut client = request.peer_addr()?.ip();
     let headers = request.headers().get_all("x-forwarded-for");
     // What a client writes before the address that his proxy adds may be no text.
@@ -55,15 +56,15 @@ pub fn client_address(request: &HttpRequest, proxies: &[Proxy]) -> Option<IpAddr
         headers.map(|header| String::from_utf8_lossy(header.as_bytes())).collect();
     let mut forwarded = headers.iter().rev().flat_map(|header| header.rsplit(','));
     while is_trusted(client)
-        && let Some(before) = forwarded.next().and_then(|text| address_of(text.trim()))
+        && let Some(previous_hop) = forwarded.next().and_then(|text| parse_address(text.trim()))
     {
-        client = before;
+        client = previous_hop;
     }
     Some(client)
 }
 
 /// Some proxies add the port.
-fn address_of(text: &str) -> Option<IpAddr> {
+fn parse_address(text: &str) -> Option<IpAddr> {
     let with_port = || text.parse().ok().map(|address: std::net::SocketAddr| address.ip());
     text.trim_matches(['[', ']']).parse().ok().or_else(with_port)
 }
@@ -75,7 +76,7 @@ mod tests {
     use super::*;
 
     fn check(proxies: &[&str], peer: &str, forwarded: &[&str], expected: &str) {
-        let proxies: Vec<Proxy> = proxies.iter().map(|text| text.parse().unwrap()).collect();
+        let proxies: Vec<TrustedProxy> = proxies.iter().map(|text| text.parse().unwrap()).collect();
         let mut request =
             TestRequest::default().peer_addr((peer.parse::<IpAddr>().unwrap(), 9).into());
         for header in forwarded {
@@ -86,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_whom_the_last_trusted_proxy_names() {
+    fn client_address_is_last_untrusted_hop() {
         check(&[], "10.0.0.1", &["1.1.1.1"], "10.0.0.1");
         check(&["10.0.0.1"], "10.0.0.1", &["6.6.6.6, 1.1.1.1"], "1.1.1.1");
         check(&["10.0.0.1"], "10.0.0.2", &["1.1.1.1"], "10.0.0.2");
@@ -100,9 +101,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_refused() {
+    fn invalid_networks_are_rejected() {
         for text in ["", "10.0.0.0/33", "10.0.0/8", "weir.example", "::/129", "10.0.0.1/-1"] {
-            assert!(text.parse::<Proxy>().is_err(), "`{text}`");
+            assert!(text.parse::<TrustedProxy>().is_err(), "`{text}`");
         }
     }
 }

@@ -3,25 +3,26 @@
 use actix_web::HttpRequest;
 use actix_web::http::Method;
 
-use crate::policy::access::Right;
+use crate::policy::access::Permission;
 
 /// The authentication, permission and rate limiting of an endpoint. A server without access settings ignores it.
 #[derive(Debug, Clone, Copy)]
 pub struct AccessRule {
     pub is_authenticated: bool,
-    pub right: Option<Right>,
+    pub permission: Option<Permission>,
     pub is_rate_limited: bool,
 }
 
 impl AccessRule {
     /// No credential is needed. The handler takes no [`Access`](super::Access).
-    pub const PUBLIC: Self = Self { is_authenticated: false, right: None, is_rate_limited: false };
+    pub const PUBLIC: Self =
+        Self { is_authenticated: false, permission: None, is_rate_limited: false };
     /// Any valid credential is enough.
     pub const AUTHENTICATED: Self =
-        Self { is_authenticated: true, right: None, is_rate_limited: true };
+        Self { is_authenticated: true, permission: None, is_rate_limited: true };
 
-    pub const fn needs(right: Right) -> Self {
-        Self { right: Some(right), ..Self::AUTHENTICATED }
+    pub const fn requires(permission: Permission) -> Self {
+        Self { permission: Some(permission), ..Self::AUTHENTICATED }
     }
 
     /// Exempts requests from the rate limit. For updates and solutions, whose rate the session limits by backpressure.
@@ -30,7 +31,7 @@ impl AccessRule {
     }
 
     /// Returns the rule of the endpoint that a request was routed to.
-    pub(super) fn of(request: &HttpRequest) -> Self {
+    pub(super) fn for_request(request: &HttpRequest) -> Self {
         let rules = request.app_data::<AccessRules>().into_iter().flat_map(|rules| &rules.0);
         let mut rules = rules.filter(|(method, _)| method == request.method());
         rules.next().expect("the router stores a rule for every endpoint").1

@@ -15,7 +15,7 @@ use ring::signature::{
 };
 
 /// Has `jsonwebtoken` verify signatures here.
-pub fn install() {
+pub fn install_crypto_provider() {
     static PROVIDER: CryptoProvider = CryptoProvider {
         signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
         verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier::new(*algorithm, key)?)),
@@ -27,31 +27,31 @@ pub fn install() {
 
 struct RingVerifier {
     algorithm: Algorithm,
-    how: How,
+    scheme: Scheme,
     key: DecodingKeyKind,
 }
 
-enum How {
+enum Scheme {
     Rsa(&'static RsaParameters),
     Curve(&'static dyn VerificationAlgorithm),
 }
 
 impl RingVerifier {
     fn new(algorithm: Algorithm, key: &DecodingKey) -> Result<Self, Error> {
-        let how = match algorithm {
-            Algorithm::RS256 => How::Rsa(&RSA_PKCS1_2048_8192_SHA256),
-            Algorithm::RS384 => How::Rsa(&RSA_PKCS1_2048_8192_SHA384),
-            Algorithm::RS512 => How::Rsa(&RSA_PKCS1_2048_8192_SHA512),
-            Algorithm::PS256 => How::Rsa(&RSA_PSS_2048_8192_SHA256),
-            Algorithm::PS384 => How::Rsa(&RSA_PSS_2048_8192_SHA384),
-            Algorithm::PS512 => How::Rsa(&RSA_PSS_2048_8192_SHA512),
-            Algorithm::ES256 => How::Curve(&ECDSA_P256_SHA256_FIXED),
-            Algorithm::ES384 => How::Curve(&ECDSA_P384_SHA384_FIXED),
-            Algorithm::EdDSA => How::Curve(&ED25519),
+        let scheme = match algorithm {
+            Algorithm::RS256 => Scheme::Rsa(&RSA_PKCS1_2048_8192_SHA256),
+            Algorithm::RS384 => Scheme::Rsa(&RSA_PKCS1_2048_8192_SHA384),
+            Algorithm::RS512 => Scheme::Rsa(&RSA_PKCS1_2048_8192_SHA512),
+            Algorithm::PS256 => Scheme::Rsa(&RSA_PSS_2048_8192_SHA256),
+            Algorithm::PS384 => Scheme::Rsa(&RSA_PSS_2048_8192_SHA384),
+            Algorithm::PS512 => Scheme::Rsa(&RSA_PSS_2048_8192_SHA512),
+            Algorithm::ES256 => Scheme::Curve(&ECDSA_P256_SHA256_FIXED),
+            Algorithm::ES384 => Scheme::Curve(&ECDSA_P384_SHA384_FIXED),
+            Algorithm::EdDSA => Scheme::Curve(&ED25519),
             _ => return Err(ErrorKind::UnsupportedAlgorithm.into()),
         };
         match key.family() == algorithm.family() {
-            true => Ok(Self { algorithm, how, key: key.kind().clone() }),
+            true => Ok(Self { algorithm, scheme, key: key.kind().clone() }),
             false => Err(ErrorKind::InvalidAlgorithm.into()),
         }
     }
@@ -65,11 +65,11 @@ impl JwtVerifier for RingVerifier {
 
 impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
-        let verified = match (&self.how, &self.key) {
-            (How::Rsa(parameters), DecodingKeyKind::RsaModulusExponent { n, e }) => {
+        let verified = match (&self.scheme, &self.key) {
+            (Scheme::Rsa(parameters), DecodingKeyKind::RsaModulusExponent { n, e }) => {
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature)
             }
-            (How::Curve(algorithm), DecodingKeyKind::SecretOrDer(key)) => {
+            (Scheme::Curve(algorithm), DecodingKeyKind::SecretOrDer(key)) => {
                 UnparsedPublicKey::new(*algorithm, key).verify(message, signature)
             }
             _ => Err(ring::error::Unspecified),

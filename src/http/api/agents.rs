@@ -8,18 +8,20 @@ use crate::http::access::{Access, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
-use crate::http::request::body::{BodyKind, kind_of};
+use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::negotiate;
 use crate::node::AgentError;
-use crate::policy::access::Right;
-use crate::protocol::agents::{Agents, Introduction, Joined, roster_problem, roster_to_json};
+use crate::policy::access::Permission;
+use crate::protocol::agents::{
+    AgentList, AgentRegistration, JoinResponse, roster_problem, roster_to_json,
+};
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::request::JoinRequest;
 
 pub const JOIN_SWARM: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/swarm/join",
-    access: AccessRule::needs(Right::Change),
+    access: AccessRule::requires(Permission::Change),
     handler: |route| route.to(join),
     operation: |operation| {
         use ProblemKind::*;
@@ -29,8 +31,8 @@ pub const JOIN_SWARM: Endpoint = Endpoint {
                 "An agent may [report costs](/api/v1/docs#reports-of-many-agents) to any server. \
                  It may join again with the same key.",
             )
-            .body_of::<JoinRequest>("application/json")
-            .json::<Joined>(200, "The agent has joined")
+            .typed_body::<JoinRequest>("application/json")
+            .json::<JoinResponse>(200, "The agent has joined")
             .problems(&[AgentConflict, TooManyAgents, AgentListReadOnly])
     },
 };
@@ -42,27 +44,31 @@ async fn join(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     access.authorize()?;
-    let (_, encoding) = kind_of(&request, &[BodyKind::Json])?;
-    let bytes_of = |text: &[u8]| text.len() as u64;
+    let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
+    let estimate_bytes = |text: &[u8]| text.len() as u64;
     let agent = access
-        .intake
-        .receive_whole(&request, payload, encoding, bytes_of, Introduction::from_json)
+        .decoder
+        .read_and_decode(&request, payload, encoding, estimate_bytes, AgentRegistration::from_json)
         .await?;
-    access.confirm().await?;
-    access.node.join(&agent.name, agent.key).await.map_err(|error| problem(&agent.name, error))?;
-    Ok(HttpResponse::Ok().json(agent.welcome(access.node.has_listed_agents())))
+    access.revalidate().await?;
+    access
+        .node
+        .register_agent(&agent.name, agent.key)
+        .await
+        .map_err(|error| agent_problem(&agent.name, error))?;
+    Ok(HttpResponse::Ok().json(agent.to_response(access.node.has_static_roster())))
 }
 
 pub const LIST_AGENTS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/swarm/agents",
-    access: AccessRule::needs(Right::Change),
+    access: AccessRule::requires(Permission::Change),
     handler: |route| route.to(list),
     operation: |operation| {
         operation
             .named("listAgents", Tag::Costs, "The agents")
             .description("The agents of the caller's tenant, or the server's fixed list.")
-            .json::<Agents>(200, "Their names and keys")
+            .json::<AgentList>(200, "Their names and keys")
             .problems(&[ProblemKind::NotAcceptable])
     },
 };
@@ -71,14 +77,14 @@ async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, Http
     negotiate(&request, &["application/json"])?;
     access.authorize()?;
     let roster = access.node.agents().await?;
-    let agents = roster_to_json(&roster, access.node.has_listed_agents());
+    let agents = roster_to_json(&roster, access.node.has_static_roster());
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(agents))
 }
 
 pub const REMOVE_AGENT: Endpoint = Endpoint {
     method: Method::DELETE,
     path: "/api/v1/swarm/agents/{node_id}",
-    access: AccessRule::needs(Right::Change),
+    access: AccessRule::requires(Permission::Change),
     handler: |route| route.to(remove),
     operation: |operation| {
         operation
@@ -91,13 +97,13 @@ pub const REMOVE_AGENT: Endpoint = Endpoint {
 
 async fn remove(name: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
     access.authorize()?;
-    access.node.remove_agent(&name).await.map_err(|error| problem(&name, error))?;
+    access.node.remove_agent(&name).await.map_err(|error| agent_problem(&name, error))?;
     Ok(HttpResponse::NoContent().finish())
 }
 
-fn problem(name: &str, error: AgentError) -> HttpProblem {
+fn agent_problem(name: &str, error: AgentError) -> HttpProblem {
     match error {
-        AgentError::Refused(refusal) => roster_problem(name, &refusal).into(),
+        AgentError::Rejected(error) => roster_problem(name, &error).into(),
         AgentError::Node(error) => error.into(),
     }
 }

@@ -9,30 +9,30 @@ use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 use weir_solver::advanced::Diagnosis;
-use weir_solver::advanced::entries::InquiryFault;
+use weir_solver::advanced::entries::EntrySolveError;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
-use crate::http::request::address::at_least_of;
-use crate::http::request::intake::AskedEntries;
+use crate::http::request::decoder::EntriesJob;
 use crate::http::request::negotiation::negotiate;
-use crate::policy::access::Right;
+use crate::http::request::params::at_least_param;
+use crate::policy::access::Permission;
 use crate::protocol::entries::{
-    AnswerGround, EntriesAnswer, EntriesDocument, EntriesOfSession, EntriesOptions,
-    PreparedEntries, ask, to_json,
+    ComputedEntries, EntriesOptions, EntriesResponse, EntriesSource, PreparedEntries,
+    SessionEntriesRequest, compute, to_json,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{EntriesRequest, EntriesUpload, SystemUpload};
 use crate::runtime::clock::Clock;
-use crate::session::messages::QuestionUnavailable;
-use crate::session::question::{EntriesQuestion, EntriesState};
+use crate::session::messages::QueryError;
+use crate::session::query::{EntriesQuery, EntriesResult};
 
 pub const GET_ENTRIES: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/entries",
-    access: AccessRule::needs(Right::Read),
+    access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(entries),
     operation: |operation| {
         use ProblemKind::*;
@@ -46,11 +46,11 @@ pub const GET_ENTRIES: Endpoint = Endpoint {
                  bound and the work it took.",
             )
             .reads_your_writes()
-            .body_of::<EntriesRequest>("application/json")
+            .typed_body::<EntriesRequest>("application/json")
             .body_example("application/json", EntriesRequest::example())
-            .body_of::<EntriesUpload>("multipart/form-data")
+            .typed_body::<EntriesUpload>("multipart/form-data")
             .body_example("multipart/form-data", parts)
-            .json::<EntriesDocument>(200, "The entries")
+            .json::<EntriesResponse>(200, "The entries")
             .problems(&[UnknownSession, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
             .problems(&[
                 InsufficientMemory,
@@ -72,19 +72,20 @@ async fn entries(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     access.authorize()?;
-    let access = access.at_least(at_least_of(&request)?);
-    let asked = access.intake.receive_entries(&request, payload).await?;
-    access.confirm().await?;
-    let document = match asked {
-        AskedEntries::OfSession(question) => answer_of_session(&access, question).await?,
-        AskedEntries::OfSystem(asked) => {
-            access.node.require(Right::Solve)?;
-            let unwanted = Unwanted::default();
-            let (clock, is_unwanted) = (access.clock.clone(), Arc::clone(&unwanted.0));
-            let answer = move |prepared, methods_bytes| {
-                answered(prepared, methods_bytes, &clock, &is_unwanted).map_err(of_fault)
+    let access = access.at_least(at_least_param(&request)?);
+    let query = access.decoder.read_entries(&request, payload).await?;
+    access.revalidate().await?;
+    let document = match query {
+        EntriesJob::Session(query) => query_session(&access, query).await?,
+        EntriesJob::System(query) => {
+            access.node.require(Permission::Solve)?;
+            let cancel_guard = CancelOnDrop::default();
+            let (clock, is_cancelled) = (access.clock.clone(), Arc::clone(&cancel_guard.0));
+            let compute = move |prepared, method_budget_bytes| {
+                compute_entries(prepared, method_budget_bytes, &clock, &is_cancelled)
+                    .map_err(entries_problem)
             };
-            access.intake.answer_entries(asked, answer).await?
+            access.decoder.run_entries_job(query, compute).await?
         }
     };
     Ok(HttpResponse::Ok()
@@ -94,77 +95,77 @@ async fn entries(
 }
 
 /// Asks a live session.
-async fn answer_of_session(
+async fn query_session(
     access: &Access,
-    question: EntriesOfSession,
+    query: SessionEntriesRequest,
 ) -> Result<Vec<u8>, HttpProblem> {
-    let EntriesOfSession { session, asked } = question;
-    let options = asked.options;
-    let question = EntriesQuestion { entries: asked.entries.clone(), options };
-    let state = match access.node.ask_entries(session, question).await {
+    let SessionEntriesRequest { session, selection } = query;
+    let options = selection.options;
+    let query = EntriesQuery { entries: selection.entries.clone(), options };
+    let state = match access.node.entries(session, query).await {
         Ok(state) => state,
-        Err(QuestionUnavailable::OutOfRange { unknowns }) => {
-            asked.check(unknowns)?;
+        Err(QueryError::OutOfRange { unknowns }) => {
+            selection.check(unknowns)?;
             return Err(Problem::new(ProblemKind::Internal, "an entry went missing").into());
         }
         Err(unavailable) => return Err(Problem::from(unavailable).into()),
     };
-    let EntriesState {
+    let EntriesResult {
         system_version,
         unknowns,
         nonzeros,
         converged,
         entries,
         touched_entries,
-        took,
+        elapsed,
     } = state;
-    Ok(to_json(&EntriesAnswer {
+    Ok(to_json(&ComputedEntries {
         unknowns,
         nonzeros,
-        options: options.inquiry,
-        ground: AnswerGround::Session { session, system_version, converged },
+        options: options.solver,
+        source: EntriesSource::Session { session, system_version, converged },
         entries,
         touched_entries,
-        took,
-        warnings: asked.warnings,
+        elapsed,
+        warnings: selection.warnings,
     }))
 }
 
 /// Set when the request is dropped: nobody waits for its answer any more.
 #[derive(Debug, Default)]
-struct Unwanted(Arc<AtomicBool>);
+struct CancelOnDrop(Arc<AtomicBool>);
 
-impl Drop for Unwanted {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-fn answered(
+fn compute_entries(
     prepared: PreparedEntries,
-    methods_bytes: u64,
+    method_budget_bytes: u64,
     clock: &Clock,
-    is_unwanted: &AtomicBool,
-) -> Result<Vec<u8>, InquiryFault> {
+    is_cancelled: &AtomicBool,
+) -> Result<Vec<u8>, EntrySolveError> {
     let PreparedEntries { system, entries, mut options, warnings } = prepared;
-    let EntriesOptions { inquiry, .. } = &mut options;
-    inquiry.max_memory_bytes = inquiry.max_memory_bytes.min(methods_bytes);
+    let EntriesOptions { solver, .. } = &mut options;
+    solver.max_memory_bytes = solver.max_memory_bytes.min(method_budget_bytes);
     let started = clock.now();
     let elapsed = || clock.now().since(started);
-    let is_wanted = || !is_unwanted.load(Ordering::Relaxed);
-    let mut answer = ask(system, &entries, &options, &elapsed, &is_wanted)?;
-    answer.warnings = warnings;
-    Ok(to_json(&answer))
+    let should_continue = || !is_cancelled.load(Ordering::Relaxed);
+    let mut result = compute(system, &entries, &options, &elapsed, &should_continue)?;
+    result.warnings = warnings;
+    Ok(to_json(&result))
 }
 
-fn of_fault(fault: InquiryFault) -> Problem {
-    match fault {
-        InquiryFault::Refused(refusal) => refusal.into(),
-        InquiryFault::Stopped(ref reason) => {
+fn entries_problem(cause: EntrySolveError) -> Problem {
+    match cause {
+        EntrySolveError::Rejected(rejection) => rejection.into(),
+        EntrySolveError::Stopped(ref reason) => {
             let error = Diagnosis::Stopped(reason.clone()).into();
-            Problem::new(ProblemKind::of_solver(&error), fault.to_string())
+            Problem::new(ProblemKind::from_solver_error(&error), cause.to_string())
         }
         // Indices and options were checked where they were read.
-        InquiryFault::Entry(fault) => Problem::new(ProblemKind::Internal, fault.to_string()),
+        EntrySolveError::Entry(cause) => Problem::new(ProblemKind::Internal, cause.to_string()),
     }
 }

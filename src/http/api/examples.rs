@@ -26,7 +26,7 @@ pub const GET_EXAMPLE: Endpoint = Endpoint {
     operation: |operation| {
         operation
             .named("getExample", Tag::Server, "An example system")
-            .description(&format!("One of {}.", names().join(", ")))
+            .description(&format!("One of {}.", file_names().join(", ")))
             .text(200, "text/plain", "A Matrix Market file")
             .problems(&[ProblemKind::NotFound])
     },
@@ -36,7 +36,7 @@ async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
     let found = FILES.into_iter().find(|(name, _)| *name == file.as_str());
     let (_, text) = found.ok_or_else(|| {
         Problem::new(ProblemKind::NotFound, "there is no example of this name")
-            .with_way_out(format!("the examples are {}", names().join(", ")))
+            .with_hint(format!("the examples are {}", file_names().join(", ")))
     })?;
     Ok(HttpResponse::Ok()
         .content_type("text/plain; charset=utf-8")
@@ -45,6 +45,6 @@ async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
 }
 
 /// What the files are called.
-fn names() -> [&'static str; FILES.len()] {
+fn file_names() -> [&'static str; FILES.len()] {
     FILES.map(|(name, _)| name)
 }

@@ -4,14 +4,14 @@ use actix_web::HttpResponse;
 use actix_web::http::Method;
 use actix_web::web::Data;
 
-use crate::http::access::{Access, AccessRule, Door};
+use crate::http::access::{Access, AccessControl, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
-use crate::policy::access::Right;
+use crate::policy::access::Permission;
 use crate::protocol::status::Health;
 
-pub const IS_LIVE: Endpoint = Endpoint {
+pub const GET_LIVENESS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/livez",
     access: AccessRule::PUBLIC,
@@ -25,10 +25,10 @@ pub const IS_LIVE: Endpoint = Endpoint {
 };
 
 async fn livez() -> HttpResponse {
-    yes_or_no(true)
+    probe_response(true)
 }
 
-pub const IS_READY: Endpoint = Endpoint {
+pub const GET_READINESS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/readyz",
     access: AccessRule::PUBLIC,
@@ -42,12 +42,12 @@ pub const IS_READY: Endpoint = Endpoint {
     },
 };
 
-async fn readyz(door: Data<Door>) -> HttpResponse {
-    yes_or_no(door.is_ready().await)
+async fn readyz(control: Data<AccessControl>) -> HttpResponse {
+    probe_response(control.is_ready().await)
 }
 
-fn yes_or_no(is_so: bool) -> HttpResponse {
-    let (mut response, text) = match is_so {
+fn probe_response(is_ok: bool) -> HttpResponse {
+    let (mut response, text) = match is_ok {
         true => (HttpResponse::Ok(), "yes\n"),
         false => (HttpResponse::ServiceUnavailable(), "no\n"),
     };
@@ -57,7 +57,7 @@ fn yes_or_no(is_so: bool) -> HttpResponse {
 pub const GET_HEALTH: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/health",
-    access: AccessRule::needs(Right::Metrics),
+    access: AccessRule::requires(Permission::Metrics),
     handler: |route| route.to(health),
     operation: |operation| {
         operation
@@ -73,7 +73,7 @@ pub const GET_HEALTH: Endpoint = Endpoint {
 pub const HEAD_HEALTH: Endpoint = Endpoint {
     method: Method::HEAD,
     path: "/api/v1/health",
-    access: AccessRule::needs(Right::Metrics),
+    access: AccessRule::requires(Permission::Metrics),
     handler: |route| route.to(health),
     operation: |operation| {
         operation

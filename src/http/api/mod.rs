@@ -3,12 +3,11 @@
 
 pub(super) mod agents;
 pub(super) mod certificate;
-pub(super) mod coding;
+pub(super) mod compression;
 pub(super) mod costs;
 pub(super) mod entries;
 pub(super) mod examples;
 pub(super) mod health;
-pub(super) mod listen;
 pub(super) mod pages;
 pub(super) mod picture;
 pub(super) mod sessions;
@@ -16,5 +15,6 @@ pub(super) mod solution;
 pub(super) mod solve_document;
 pub(super) mod solve_stream;
 pub(super) mod stream_body;
+pub(super) mod subscribe;
 pub(super) mod swarm;
 pub(super) mod verify;

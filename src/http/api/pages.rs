@@ -11,13 +11,13 @@ use crate::http::access::AccessRule;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Tag, guide};
-use crate::http::transport::text_body::in_pieces;
+use crate::http::transport::text_body::static_text_body;
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// The start page, which names its parts as files beside it. Browsers get all of it as one text.
-static START: LazyLock<String> = LazyLock::new(|| {
+static START_PAGE: LazyLock<String> = LazyLock::new(|| {
     let page = include_str!("../../../dashboards/start.html").to_owned();
-    PARTS.iter().fold(page, |page, (file, text)| match file.ends_with(".css") {
+    START_PAGE_ASSETS.iter().fold(page, |page, (file, text)| match file.ends_with(".css") {
         true => {
             let link = format!(r#"<link rel="stylesheet" href="start/{file}">"#);
             page.replace(&link, &format!("<style>\n{text}</style>"))
@@ -36,7 +36,7 @@ macro_rules! part {
     };
 }
 
-const PARTS: [(&str, &str); 11] = [
+const START_PAGE_ASSETS: [(&str, &str); 11] = [
     part!("style.css"),
     part!("words.js"),
     part!("access.js"),
@@ -50,10 +50,10 @@ const PARTS: [(&str, &str); 11] = [
     part!("main.js"),
 ];
 
-const DOCS: &str = include_str!("../../../dashboards/docs.html");
+const DOCS_PAGE: &str = include_str!("../../../dashboards/docs.html");
 
 /// The pages load nothing from anywhere else, and may not.
-const ONLY_ITSELF: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src \
+const SAME_ORIGIN_CSP: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src \
      'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
      frame-ancestors 'none'";
 
@@ -61,7 +61,7 @@ pub const GET_START_PAGE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/",
     access: AccessRule::PUBLIC,
-    handler: |route| route.to(start),
+    handler: |route| route.to(start_page),
     operation: |operation| {
         operation
             .named("getStartPage", Tag::Server, "The start page")
@@ -74,7 +74,7 @@ pub const HEAD_START_PAGE: Endpoint = Endpoint {
     method: Method::HEAD,
     path: "/",
     access: AccessRule::PUBLIC,
-    handler: |route| route.to(start),
+    handler: |route| route.to(start_page),
     operation: |operation| {
         operation
             .named("headStartPage", Tag::Server, "The start page")
@@ -83,8 +83,8 @@ pub const HEAD_START_PAGE: Endpoint = Endpoint {
     },
 };
 
-async fn start() -> HttpResponse {
-    page(&START)
+async fn start_page() -> HttpResponse {
+    html_response(&START_PAGE)
 }
 
 pub const GET_DOCS: Endpoint = Endpoint {
@@ -102,15 +102,15 @@ pub const GET_DOCS: Endpoint = Endpoint {
 
 async fn docs() -> HttpResponse {
     static WITH_GUIDE: LazyLock<String> =
-        LazyLock::new(|| DOCS.replace("<!-- the guide -->", &guide::in_html()));
-    page(&WITH_GUIDE)
+        LazyLock::new(|| DOCS_PAGE.replace("<!-- the guide -->", &guide::in_html()));
+    html_response(&WITH_GUIDE)
 }
 
-fn page(text: &'static str) -> HttpResponse {
+fn html_response(text: &'static str) -> HttpResponse {
     HttpResponse::Ok()
         .insert_header(ContentType::html())
-        .insert_header((CONTENT_SECURITY_POLICY, ONLY_ITSELF))
-        .body(in_pieces(text))
+        .insert_header((CONTENT_SECURITY_POLICY, SAME_ORIGIN_CSP))
+        .body(static_text_body(text))
 }
 
 pub const GET_PROBLEM: Endpoint = Endpoint {
@@ -132,7 +132,7 @@ async fn problem(code: Path<String>) -> Result<HttpResponse, HttpProblem> {
     let kind = kind.ok_or_else(|| {
         let known: Vec<&str> = ProblemKind::ALL.into_iter().map(ProblemKind::code).collect();
         Problem::new(ProblemKind::NotFound, "there is no problem of this name")
-            .with_way_out(format!("the problems are {}", known.join(", ")))
+            .with_hint(format!("the problems are {}", known.join(", ")))
     })?;
     let text = format!(
         "{}\n\n{}\n\nStatus {}, type /problems/{}\n",
@@ -149,8 +149,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_start_page_has_all_of_its_parts_in_it_and_names_no_file() {
-        assert!(!START.contains("start/"), "a part is missing in `PARTS`");
-        PARTS.iter().for_each(|(file, text)| assert!(START.contains(text), "{file} is not in it"));
+    fn start_page_inlines_all_assets() {
+        assert!(!START_PAGE.contains("start/"), "a part is missing in `PARTS`");
+        START_PAGE_ASSETS
+            .iter()
+            .for_each(|(file, text)| assert!(START_PAGE.contains(text), "{file} is not in it"));
     }
 }

@@ -8,17 +8,17 @@ use crate::http::access::{Access, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
-use crate::http::request::address::{at_least_of, session_of};
 use crate::http::request::negotiation::negotiate;
-use crate::policy::access::Right;
-use crate::protocol::picture::PictureDocument;
+use crate::http::request::params::{at_least_param, parse_session_id};
+use crate::policy::access::Permission;
+use crate::protocol::picture::PictureResponse;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::session::question::SessionPicture;
+use crate::session::query::SessionPicture;
 
 pub const GET_PICTURE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/picture",
-    access: AccessRule::needs(Right::Read),
+    access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(picture),
     operation: |operation| {
         use ProblemKind::*;
@@ -29,7 +29,7 @@ pub const GET_PICTURE: Endpoint = Endpoint {
                  none if `x` is best plotted against its index.",
             )
             .reads_your_writes()
-            .json::<PictureDocument>(200, "Positions and edges")
+            .json::<PictureResponse>(200, "Positions and edges")
             .problems(&[UnknownSession, NotAcceptable, SessionEnded, SolutionNotReady, Busy])
             .problems(&[TooManySessions, InsufficientMemory])
     },
@@ -41,11 +41,11 @@ async fn picture(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let session = session_of(&path)?;
-    let access = access.at_least(at_least_of(&request)?);
+    let session = parse_session_id(&path)?;
+    let access = access.at_least(at_least_param(&request)?);
     access.authorize()?;
-    let drawn = access.node.picture(session).await.map_err(Problem::from)?;
-    let SessionPicture { system_version, unknowns, picture } = drawn;
-    let document = PictureDocument::of(session, system_version, unknowns, picture);
+    let result = access.node.picture(session).await.map_err(Problem::from)?;
+    let SessionPicture { system_version, unknowns, picture } = result;
+    let document = PictureResponse::new(session, system_version, unknowns, picture);
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(document))
 }

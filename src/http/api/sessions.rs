@@ -9,31 +9,33 @@ use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
-use crate::http::api::solve_stream::{describe_system, open};
+use crate::http::api::solve_stream::{describe_system, open_session};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
-use crate::http::request::address::{at_least_of, query_pairs, read_wait, server_of, session_of};
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::{
+    at_least_param, base_url, parse_session_id, parse_wait, query_pairs,
+};
 use crate::ids::SystemVersion;
-use crate::node::{Listing, NodeError};
-use crate::policy::access::Right;
-use crate::protocol::json::{Fault, Faults};
+use crate::node::{NodeError, SessionList};
+use crate::policy::access::Permission;
+use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::status::{NodeOverview, ResidualCourse, SessionLink, SessionStatus};
+use crate::protocol::status::{NodeOverview, ResidualHistoryResponse, SessionLink, SessionStatus};
 use crate::protocol::timestamp::Timestamp;
 
 /// The default and maximum lifetime of a signed link, in seconds.
-const LINK_VALID_S: u64 = 3_600;
-const LINK_VALID_S_MAX: u64 = 30 * 86_400;
+const DEFAULT_LINK_TTL_S: u64 = 3_600;
+const MAX_LINK_TTL_S: u64 = 30 * 86_400;
 
 /// Most sessions that one answer lists.
-const LISTED_MAX: usize = 1_000;
+const MAX_LISTED_SESSIONS: usize = 1_000;
 
 pub const CREATE_SESSION: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions",
-    access: AccessRule::needs(Right::Solve),
+    access: AccessRule::requires(Permission::Solve),
     handler: |route| route.to(create),
     operation: |operation| {
         describe_system(operation.wait_ms("Wait up to this many milliseconds for the solution."))
@@ -43,7 +45,7 @@ pub const CREATE_SESSION: Endpoint = Endpoint {
                  With the option `live`, it stays open and accepts cost updates.",
             )
             .json::<SessionStatus>(201, "The new session; as text only its URL, for shell scripts")
-            .content_of::<String>(201, "text/plain")
+            .typed_content::<String>(201, "text/plain")
             .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
     },
 };
@@ -54,23 +56,23 @@ async fn create(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "text/plain"])?;
-    let (mut pairs, mut faults, mut wait) = (query_pairs(&request), Faults::default(), None);
+    let (mut pairs, mut errors, mut wait) = (query_pairs(&request), FieldErrors::default(), None);
     for (_, value) in pairs.extract_if(.., |(name, _)| name == "wait_ms") {
-        wait = read_wait(&value, &mut faults);
+        wait = parse_wait(&value, &mut errors);
     }
-    if !faults.is_empty() {
-        return Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults).into());
+    if !errors.is_empty() {
+        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
     }
     access.authorize()?;
-    let prepared = access.intake.receive(&request, payload, &pairs).await?;
-    access.confirm().await?;
-    let session = open(&access, prepared, None).await?.session;
+    let prepared = access.decoder.read_session(&request, payload, &pairs).await?;
+    access.revalidate().await?;
+    let session = open_session(&access, prepared, None).await?.session;
     let mut status = access.node.status(session).await?;
     if let Some(wait) = wait {
         // It is open, whatever becomes of it meanwhile.
-        let reading =
+        let result =
             access.node.read_solved(session, SystemVersion::default(), wait, Some(&[])).await;
-        status = reading.map_or(status, |reading| reading.status);
+        status = result.map_or(status, |result| result.status);
     }
     let location = format!("/api/v1/sessions/{session}");
     let mut created = HttpResponse::Created();
@@ -78,8 +80,8 @@ async fn create(
         .insert_header((LOCATION, location.clone()))
         .insert_header(("cache-control", "no-store"));
     if format == "text/plain" {
-        let address = format!("{}{location}\n", server_of(&request));
-        return Ok(created.content_type("text/plain").body(address));
+        let url = format!("{}{location}\n", base_url(&request));
+        return Ok(created.content_type("text/plain").body(url));
     }
     Ok(created.json(status))
 }
@@ -87,7 +89,7 @@ async fn create(
 pub const GET_SESSION: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}",
-    access: AccessRule::needs(Right::Read),
+    access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(status),
     operation: |operation| {
         operation
@@ -102,7 +104,7 @@ pub const GET_SESSION: Endpoint = Endpoint {
 pub const GET_STATUS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/status/{id}",
-    access: AccessRule::needs(Right::Read),
+    access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(status),
     operation: |operation| {
         (GET_SESSION.operation)(operation)
@@ -117,8 +119,8 @@ async fn status(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let access = access.at_least(at_least_of(&request)?);
-    let session = session_of(&path)?;
+    let access = access.at_least(at_least_param(&request)?);
+    let session = parse_session_id(&path)?;
     access.authorize()?;
     let status = access.node.status(session).await?;
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
@@ -127,7 +129,7 @@ async fn status(
 pub const GET_RESIDUALS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/residuals",
-    access: AccessRule::needs(Right::Read),
+    access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(residuals),
     operation: |operation| {
         use ProblemKind::*;
@@ -135,7 +137,7 @@ pub const GET_RESIDUALS: Endpoint = Endpoint {
             .named("getResiduals", Tag::Sessions, "The residual history")
             .description("The residual norms of the last 1,000 states, and their trend.")
             .reads_your_writes()
-            .json::<ResidualCourse>(200, "The history")
+            .json::<ResidualHistoryResponse>(200, "The history")
             .problems(&[UnknownSession, NotAcceptable, TooManySessions, InsufficientMemory])
     },
 };
@@ -146,18 +148,18 @@ async fn residuals(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let access = access.at_least(at_least_of(&request)?);
-    let session = session_of(&path)?;
+    let access = access.at_least(at_least_param(&request)?);
+    let session = parse_session_id(&path)?;
     access.authorize()?;
     let history = access.node.residuals(session).await?;
-    let body = ResidualCourse::from(&history);
+    let body = ResidualHistoryResponse::from(&history);
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(body))
 }
 
 pub const DELETE_SESSION: Endpoint = Endpoint {
     method: Method::DELETE,
     path: "/api/v1/sessions/{id}",
-    access: AccessRule::needs(Right::Solve),
+    access: AccessRule::requires(Permission::Solve),
     handler: |route| route.to(delete),
     operation: |operation| {
         operation
@@ -169,7 +171,7 @@ pub const DELETE_SESSION: Endpoint = Endpoint {
 };
 
 async fn delete(path: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
-    let session = session_of(&path)?;
+    let session = parse_session_id(&path)?;
     access.authorize()?;
     access.node.delete(session).await?;
     Ok(HttpResponse::NoContent().finish())
@@ -178,7 +180,7 @@ async fn delete(path: Path<String>, access: Access) -> Result<HttpResponse, Http
 pub const CREATE_LINK: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions/{id}/link",
-    access: AccessRule::needs(Right::Read),
+    access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(link),
     operation: |operation| {
         use ProblemKind::*;
@@ -191,8 +193,8 @@ pub const CREATE_LINK: Endpoint = Endpoint {
             )
             .query(
                 "expires_in_s",
-                &format!("Its lifetime in seconds; {LINK_VALID_S} by default."),
-                json!({ "type": "integer", "minimum": 1, "maximum": LINK_VALID_S_MAX }),
+                &format!("Its lifetime in seconds; {DEFAULT_LINK_TTL_S} by default."),
+                json!({ "type": "integer", "minimum": 1, "maximum": MAX_LINK_TTL_S }),
             )
             .json::<SessionLink>(201, "The link")
             .problems(&[UnknownSession, NotAcceptable, InvalidQuery, OriginNotAllowed])
@@ -205,33 +207,33 @@ async fn link(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let (mut faults, mut expires_in_s) = (Faults::default(), LINK_VALID_S);
+    let (mut errors, mut expires_in_s) = (FieldErrors::default(), DEFAULT_LINK_TTL_S);
     for (name, value) in query_pairs(&request) {
-        let range = 1..=LINK_VALID_S_MAX;
+        let range = 1..=MAX_LINK_TTL_S;
         match value.parse().ok().filter(|value| range.contains(value)) {
             _ if name != "expires_in_s" => {
-                faults.push(Fault::of_unknown_parameter(&name, "`expires_in_s`"));
+                errors.push(FieldError::unknown_parameter(&name, "`expires_in_s`"));
             }
             Some(value) => expires_in_s = value,
             None => {
-                let expected = format!("seconds from 1 to {LINK_VALID_S_MAX}");
-                faults.push(Fault::of_parameter(&name, &expected, &value));
+                let expected = format!("seconds from 1 to {MAX_LINK_TTL_S}");
+                errors.push(FieldError::invalid_parameter(&name, &expected, &value));
             }
         }
     }
-    if !faults.is_empty() {
-        return Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults).into());
+    if !errors.is_empty() {
+        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
     }
-    let session = session_of(&path)?;
+    let session = parse_session_id(&path)?;
     access.authorize()?;
     let status = access.node.status(session).await?;
-    let link = access.link(session, &status.tenant, Duration::from_secs(expires_in_s));
+    let link = access.create_link(session, &status.tenant, Duration::from_secs(expires_in_s));
     let expires_at = link.as_ref().map(|(_, expires_s)| Timestamp {
         unix_microseconds: i64::try_from(*expires_s).unwrap_or(0) * 1_000_000,
     });
     let link = link.map(|(link, _)| link);
     // Browsers do not send the URL fragment, so the link appears in no server log.
-    let mut url = format!("{}/#session={session}", server_of(&request));
+    let mut url = format!("{}/#session={session}", base_url(&request));
     link.iter().for_each(|link| url = format!("{url}&link={link}"));
     let created = SessionLink { url, link, expires_at };
     Ok(HttpResponse::Created().insert_header(("cache-control", "no-store")).json(created))
@@ -240,8 +242,8 @@ async fn link(
 pub const GET_OVERVIEW: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/status",
-    access: AccessRule::needs(Right::Read),
-    handler: |route| route.to(node_status),
+    access: AccessRule::requires(Permission::Read),
+    handler: |route| route.to(overview),
     operation: |operation| {
         operation
             .named("getOverview", Tag::Sessions, "All sessions")
@@ -251,14 +253,14 @@ pub const GET_OVERVIEW: Endpoint = Endpoint {
     },
 };
 
-async fn node_status(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
+async fn overview(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     access.authorize()?;
     let node = match access.node.health().await {
         Err(NodeError::Forbidden(_)) => None,
         status => Some(status?),
     };
-    let Listing { sessions, unreachable_nodes } = access.node.list(LISTED_MAX).await?;
+    let SessionList { sessions, unreachable_nodes } = access.node.list(MAX_LISTED_SESSIONS).await?;
     let unreachable_nodes = unreachable_nodes.iter().map(ToString::to_string).collect();
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(NodeOverview {
         node,

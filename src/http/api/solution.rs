@@ -18,26 +18,26 @@ use crate::http::access::{Access, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
-use crate::http::request::address::{WAIT_DEFAULT, read_at_least, read_wait};
-use crate::http::request::address::{query_pairs, session_of};
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::{DEFAULT_WAIT, parse_at_least, parse_wait};
+use crate::http::request::params::{parse_session_id, query_pairs};
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
-use crate::policy::access::Right;
-use crate::policy::durability::life_of;
-use crate::protocol::json::{Fault, Faults, JsonObject, to_vec, write_f64};
+use crate::policy::access::Permission;
+use crate::policy::durability::epoch_of;
+use crate::protocol::json::{FieldError, FieldErrors, JsonObject, to_vec, write_f64};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solution::{Residual, SolutionDocument};
-use crate::session::messages::Reading;
+use crate::protocol::solution::{Residual, SolutionResponse};
+use crate::session::messages::ReadResult;
 
 /// Entries rendered at a time: 64 KiB in binary, about 150 KiB in JSON.
-const ENTRIES_AT_A_TIME: usize = 8_192;
+const ENTRIES_PER_CHUNK: usize = 8_192;
 /// Most indices that one request may name.
-const INDICES_MAX: usize = 10_000;
+const MAX_INDICES: usize = 10_000;
 
 /// What is asked for.
 #[derive(Debug, Default)]
-struct Asked {
+struct SolutionParams {
     indices: Option<Vec<u32>>,
     /// The answer may wait so long for a solved system.
     wait: Option<Duration>,
@@ -50,15 +50,15 @@ struct Asked {
 pub const GET_SOLUTION: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/solution",
-    access: AccessRule::needs(Right::Read).without_rate_limit(),
+    access: AccessRule::requires(Permission::Read).without_rate_limit(),
     handler: |route| route.to(solution),
     operation: |operation| {
         use ProblemKind::*;
-        let wait = format!("How long to wait at most; {} by default.", WAIT_DEFAULT.as_millis());
+        let wait = format!("How long to wait at most; {} by default.", DEFAULT_WAIT.as_millis());
         let index = json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX });
         let indices = json!({
             "in": "query", "name": "indices", "style": "form", "explode": false,
-            "description": format!("Only these entries, from 0, separated by commas; at most {INDICES_MAX}."),
+            "description": format!("Only these entries, from 0, separated by commas; at most {MAX_INDICES}."),
             "schema": { "type": "array", "items": index, "minItems": 1 },
         });
         let binary = json!({
@@ -78,7 +78,7 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
             .at_least("Wait until this version or a later one is solved.")
             .wait_ms(&wait)
             .parameter(indices)
-            .json::<SolutionDocument>(200, "The solution")
+            .json::<SolutionResponse>(200, "The solution")
             .content(200, "application/octet-stream", binary)
             .header(200, "weir-settled", "Whether `x` is solved.", json!({ "type": "boolean" }))
             .header(200, "weir-system-version", "The version of the system.", version)
@@ -93,69 +93,69 @@ async fn solution(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
-    let session = session_of(&path)?;
-    let Asked { indices, wait, at_least, settled } = asked_of(&request)?;
+    let session = parse_session_id(&path)?;
+    let SolutionParams { indices, wait, at_least, settled } = parse_query(&request)?;
     access.authorize()?;
-    let (node, chosen) = (access.node.at_least(at_least), indices.as_deref());
-    let (reading, is_settled) = match (wait, at_least) {
-        (None, _) => judged(node.read(session, None, chosen).await?, None),
+    let (node, selected) = (access.node.at_least(at_least), indices.as_deref());
+    let (result, is_settled) = match (wait, at_least) {
+        (None, _) => with_settled_flag(node.read(session, None, selected).await?, None),
         (Some(wait), Some(version)) if !settled => {
-            judged(node.read_solved(session, version, wait, chosen).await?, at_least)
+            with_settled_flag(node.read_solved(session, version, wait, selected).await?, at_least)
         }
-        (Some(wait), _) => read_present(&access, session, at_least, wait, chosen).await?,
+        (Some(wait), _) => read_current(&access, session, at_least, wait, selected).await?,
     };
-    access.confirm().await?;
-    let x = reading.state.as_ref().map(|state| Arc::clone(&state.x));
-    check_indices(indices.as_deref().unwrap_or_default(), reading.status.unknowns)?;
-    let response = headed(&reading, is_settled);
+    access.revalidate().await?;
+    let x = result.state.as_ref().map(|state| Arc::clone(&state.x));
+    check_indices(indices.as_deref().unwrap_or_default(), result.status.unknowns)?;
+    let response = response_with_headers(&result, is_settled);
     if format == "application/octet-stream" {
-        return Ok(binary(response, x));
+        return Ok(binary_response(response, x));
     }
-    Ok(json_with(response, &document(&reading, is_settled, indices), x))
+    Ok(json_with_x(response, &document(&result, is_settled, indices), x))
 }
 
 /// Waits for a solution with all updates that were acknowledged so far, those of feeds too. Tells whether it is one.
-async fn read_present(
+async fn read_current(
     access: &Access,
     session: SessionId,
     at_least: Option<SystemVersion>,
     wait: Duration,
     indices: Option<&[u32]>,
-) -> Result<(Reading, bool), NodeError> {
+) -> Result<(ReadResult, bool), NodeError> {
     let (node, clock) = (&access.node, &access.clock);
-    let (checked, began) = (node.at_least(at_least), clock.now());
-    let left = || wait.saturating_sub(clock.now().since(began));
+    let (checked_node, started) = (node.at_least(at_least), clock.now());
+    let remaining = || wait.saturating_sub(clock.now().since(started));
     loop {
         let mut status = node.status(session).await?;
         let follows_feeds = !status.feeds.is_empty() && status.end_reason.is_none();
         if follows_feeds {
-            match clock.within(left(), Box::pin(node.catch_up(session))).await {
+            match clock.timeout(remaining(), Box::pin(node.catch_up(session))).await {
                 Some(caught_up) => status = caught_up?,
-                None => return Ok((checked.read(session, None, indices).await?, false)),
+                None => return Ok((checked_node.read(session, None, indices).await?, false)),
             }
         }
         let version = status.system_version.max(at_least.unwrap_or_default());
-        match checked.read_solved(session, version, left(), indices).await {
+        match checked_node.read_solved(session, version, remaining(), indices).await {
             // The caller has not named the lost version, so the new epoch's current version takes its place.
             Err(error) if error.is_update_lost() && at_least.is_none() => {}
             // A later epoch has greater versions, but may have to read the feeds again.
-            Ok(reading)
+            Ok(result)
                 if follows_feeds
-                    && life_of(reading.status.system_version.0) != life_of(version.0) => {}
-            reading => return Ok(judged(reading?, Some(version))),
+                    && epoch_of(result.status.system_version.0) != epoch_of(version.0) => {}
+            result => return Ok(with_settled_flag(result?, Some(version))),
         }
     }
 }
 
 /// A reading, and whether it solves this version.
-fn judged(reading: Reading, version: Option<SystemVersion>) -> (Reading, bool) {
-    let is_settled = reading.solves(version);
-    (reading, is_settled)
+fn with_settled_flag(result: ReadResult, version: Option<SystemVersion>) -> (ReadResult, bool) {
+    let is_settled = result.solves(version);
+    (result, is_settled)
 }
 
 /// The head of an answer, which says what is known of its `x`.
-fn headed(reading: &Reading, is_settled: bool) -> HttpResponseBuilder {
-    let Reading { status, state } = reading;
+fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseBuilder {
+    let ReadResult { status, state } = result;
     let mut response = HttpResponse::Ok();
     response
         .insert_header(("cache-control", "no-store, no-transform"))
@@ -188,32 +188,32 @@ fn headed(reading: &Reading, is_settled: bool) -> HttpResponseBuilder {
             if *rounding_limited {
                 response.insert_header(("weir-rounding-limited", "true"));
             }
-            let parts = undetermined.len() + undetermined_omitted;
+            let undetermined_count = undetermined.len() + undetermined_omitted;
             response
                 .insert_header(("weir-error-bound", error_bound.absolute.to_string()))
                 .insert_header(("weir-error-bound-kind", error_bound.kind.as_str()))
-                .insert_header(("weir-undetermined", parts.to_string()));
+                .insert_header(("weir-undetermined", undetermined_count.to_string()));
         }
     }
     response
 }
 
 /// Little-endian f64, one after the other; nothing where there is no `x`.
-fn binary(mut response: HttpResponseBuilder, x: Option<Arc<Vec<f64>>>) -> HttpResponse {
+fn binary_response(mut response: HttpResponseBuilder, x: Option<Arc<Vec<f64>>>) -> HttpResponse {
     let x = x.unwrap_or_default();
     let size = 8 * x.len() as u64;
-    let chunks = in_pieces(x.len(), move |range| {
-        let mut piece = Vec::with_capacity(8 * range.len());
-        x[range].iter().for_each(|value| piece.extend_from_slice(&value.to_le_bytes()));
-        piece
+    let chunks = chunked_stream(x.len(), move |range| {
+        let mut chunk = Vec::with_capacity(8 * range.len());
+        x[range].iter().for_each(|value| chunk.extend_from_slice(&value.to_le_bytes()));
+        chunk
     });
     response.content_type("application/octet-stream").body(SizedStream::new(size, chunks))
 }
 
 /// Returns the document without its `x`.
-fn document(reading: &Reading, settled: bool, indices: Option<Vec<u32>>) -> SolutionDocument<'_> {
-    let Reading { status, state } = reading;
-    SolutionDocument {
+fn document(result: &ReadResult, settled: bool, indices: Option<Vec<u32>>) -> SolutionResponse<'_> {
+    let ReadResult { status, state } = result;
+    SolutionResponse {
         session_id: status.session_id,
         settled,
         system_version: status.system_version,
@@ -234,7 +234,7 @@ fn document(reading: &Reading, settled: bool, indices: Option<Vec<u32>>) -> Solu
 }
 
 /// Responds with `document` and, as its last field, `x`, which is written in chunks.
-pub fn json_with(
+pub fn json_with_x(
     mut response: HttpResponseBuilder,
     document: &impl Serialize,
     x: Option<Arc<Vec<f64>>>,
@@ -243,103 +243,104 @@ pub fn json_with(
     response.content_type("application/json");
     let Some(x) = x else { return response.body(head) };
     head.pop();
-    JsonObject::resume(&mut head).member("x").push(b'[');
+    JsonObject::resume(&mut head).key("x").push(b'[');
     let mut head = Some(head);
     let entries = x.len();
-    response.streaming(in_pieces(entries, move |range| {
-        let mut piece = head.take().unwrap_or_default();
+    response.streaming(chunked_stream(entries, move |range| {
+        let mut chunk = head.take().unwrap_or_default();
         for position in range.clone() {
             if position > 0 {
-                piece.push(b',');
+                chunk.push(b',');
             }
-            write_f64(&mut piece, x[position]);
+            write_f64(&mut chunk, x[position]);
         }
         if range.end == entries {
-            piece.extend_from_slice(b"]}");
+            chunk.extend_from_slice(b"]}");
         }
-        piece
+        chunk
     }))
 }
 
 /// Calls `render` for one range of entries after the other, as the socket takes them; once for none.
-fn in_pieces(
+fn chunked_stream(
     entries: usize,
     render: impl FnMut(std::ops::Range<usize>) -> Vec<u8> + 'static,
 ) -> impl futures_util::Stream<Item = Result<Bytes, Infallible>> + 'static {
     stream::unfold((Some(0), render), move |(next, mut render)| {
-        let piece = next.map(|from| {
-            let end = entries.min(from + ENTRIES_AT_A_TIME);
-            let piece = Bytes::from(render(from..end));
-            (Ok(piece), ((end < entries).then_some(end), render))
+        let chunk = next.map(|from| {
+            let end = entries.min(from + ENTRIES_PER_CHUNK);
+            let chunk = Bytes::from(render(from..end));
+            (Ok(chunk), ((end < entries).then_some(end), render))
         });
-        std::future::ready(piece)
+        std::future::ready(chunk)
     })
 }
 
 /// Each of them must be below `unknowns`.
 fn check_indices(indices: &[u32], unknowns: usize) -> Result<(), Problem> {
-    let mut faults = Faults::default();
+    let mut errors = FieldErrors::default();
     for (position, &index) in indices.iter().enumerate() {
         if index as usize >= unknowns {
-            faults.push(Fault {
+            errors.push(FieldError {
                 pointer: format!("?indices/{position}"),
                 expected: format!("an index below {unknowns}"),
                 found: index.to_string(),
             });
         }
     }
-    if !faults.is_empty() {
-        return Err(Problem::of_faults(ProblemKind::UnknownIndex, &faults));
+    if !errors.is_empty() {
+        return Err(Problem::from_field_errors(ProblemKind::UnknownIndex, &errors));
     }
     Ok(())
 }
 
-fn asked_of(request: &HttpRequest) -> Result<Asked, Problem> {
-    let mut faults = Faults::default();
-    let mut asked = Asked::default();
+fn parse_query(request: &HttpRequest) -> Result<SolutionParams, Problem> {
+    let mut errors = FieldErrors::default();
+    let mut params = SolutionParams::default();
     for (name, value) in query_pairs(request) {
-        let mut fault = |expected: &str| faults.push(Fault::of_parameter(&name, expected, &value));
+        let mut add_error =
+            |expected: &str| errors.push(FieldError::invalid_parameter(&name, expected, &value));
         match (name.as_str(), value.as_str()) {
             ("indices", list) => {
-                read_indices(list, asked.indices.get_or_insert_default(), &mut faults);
+                parse_indices(list, params.indices.get_or_insert_default(), &mut errors);
             }
-            ("settled", "1" | "true") => asked.settled = true,
+            ("settled", "1" | "true") => params.settled = true,
             ("settled", "0" | "false") => {}
-            ("settled", _) => fault("`1` or `0`"),
-            ("at_least", version) => asked.at_least = read_at_least(version, &mut faults),
-            ("wait_ms", wait) => asked.wait = read_wait(wait, &mut faults),
+            ("settled", _) => add_error("`1` or `0`"),
+            ("at_least", version) => params.at_least = parse_at_least(version, &mut errors),
+            ("wait_ms", wait) => params.wait = parse_wait(wait, &mut errors),
             _ => {
                 let expected = "`indices`, `settled`, `at_least` or `wait_ms`";
-                faults.push(Fault::of_unknown_parameter(&name, expected));
+                errors.push(FieldError::unknown_parameter(&name, expected));
             }
         }
     }
-    if asked.indices.as_ref().is_some_and(|indices| indices.len() > INDICES_MAX) {
-        faults.push(Fault {
+    if params.indices.as_ref().is_some_and(|indices| indices.len() > MAX_INDICES) {
+        errors.push(FieldError {
             pointer: "?indices".into(),
             expected: format!(
-                "at most {INDICES_MAX} indices; leave them out for the whole solution"
+                "at most {MAX_INDICES} indices; leave them out for the whole solution"
             ),
             found: "more".into(),
         });
     }
-    if asked.settled || asked.at_least.is_some() {
-        asked.wait.get_or_insert(WAIT_DEFAULT);
+    if params.settled || params.at_least.is_some() {
+        params.wait.get_or_insert(DEFAULT_WAIT);
     }
-    match faults.is_empty() {
-        true => Ok(asked),
-        false => Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults)),
+    match errors.is_empty() {
+        true => Ok(params),
+        false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
     }
 }
 
-fn read_indices(list: &str, indices: &mut Vec<u32>, faults: &mut Faults) {
-    for word in list.split(',') {
-        match word.trim().parse() {
+fn parse_indices(list: &str, indices: &mut Vec<u32>, errors: &mut FieldErrors) {
+    for token in list.split(',') {
+        match token.trim().parse() {
             Ok(index) => indices.push(index),
-            Err(_) => faults.push(Fault::of_parameter(
+            Err(_) => errors.push(FieldError::invalid_parameter(
                 &format!("indices/{}", indices.len()),
                 "indices from 0 on, with commas between them",
-                word,
+                token,
             )),
         }
     }

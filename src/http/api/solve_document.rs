@@ -4,21 +4,21 @@
 use std::sync::Arc;
 
 use actix_web::HttpResponse;
-use weir_solver::{Accuracy, MethodName, PreconditionerName, StatedBound};
+use weir_solver::{Accuracy, ErrorBound, MethodName, PreconditionerName};
 
-use crate::http::api::solution::json_with;
+use crate::http::api::solution::json_with_x;
 use crate::http::error::HttpProblem;
 use crate::ids::SessionId;
 use crate::protocol::frame::{End, EndReason, FrameBody, Solution};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solution::SolveDocument;
+use crate::protocol::solution::SolveResponse;
 use crate::protocol::warning::Warning;
-use crate::session::opening::PreparedSession;
+use crate::session::prepared::PreparedSession;
 use crate::stream::frame_channel::FrameReceiver;
 
 /// What the frames of a solve have said so far.
 #[derive(Default)]
-struct Told {
+struct SolveSummary {
     method: Option<(MethodName, PreconditionerName)>,
     warnings: Vec<Warning>,
     solution: Option<Solution>,
@@ -27,7 +27,7 @@ struct Told {
 }
 
 /// One document tells of one solve, so its session does not stay.
-pub fn solve_once(mut prepared: PreparedSession) -> PreparedSession {
+pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
     if std::mem::take(&mut prepared.stream.live) {
         let follows_feeds = !std::mem::take(&mut prepared.stream.feeds).is_empty();
         let option = match std::mem::take(&mut prepared.stream.swarm_enabled) {
@@ -49,15 +49,15 @@ pub fn solve_once(mut prepared: PreparedSession) -> PreparedSession {
 ///
 /// # Errors
 /// 500 when the session went without an end.
-pub async fn answer(
+pub async fn respond(
     session: SessionId,
     mut frames: FrameReceiver,
 ) -> Result<HttpResponse, HttpProblem> {
-    let mut told = Told::default();
+    let mut summary = SolveSummary::default();
     while let Some(batch) = frames.next().await {
-        batch.frames().for_each(|frame| told.take(&frame.body));
+        batch.frames().for_each(|frame| summary.record(&frame.body));
     }
-    let Some(end) = told.end.take() else {
+    let Some(end) = summary.end.take() else {
         return Err(Problem::new(ProblemKind::Internal, "the session went without an end").into());
     };
     let mut response = HttpResponse::Ok();
@@ -65,12 +65,12 @@ pub async fn answer(
         .insert_header(("cache-control", "no-store, no-transform"))
         .insert_header(("vary", "Accept"))
         .insert_header(("weir-session-id", session.to_string()));
-    let x = told.solution.as_ref().map(|solution| Arc::clone(&solution.x));
-    Ok(json_with(response, &told.document(session, &end), x))
+    let x = summary.solution.as_ref().map(|solution| Arc::clone(&solution.x));
+    Ok(json_with_x(response, &summary.to_document(session, &end), x))
 }
 
-impl Told {
-    fn take(&mut self, body: &FrameBody) {
+impl SolveSummary {
+    fn record(&mut self, body: &FrameBody) {
         match body {
             FrameBody::SessionOpened(opened) => {
                 self.method = Some((opened.method, opened.preconditioner));
@@ -82,8 +82,8 @@ impl Told {
             FrameBody::MethodChanged(change) => {
                 self.method = Some((change.to, change.preconditioner));
             }
-            FrameBody::Correction(made) => {
-                self.method = Some((made.effect.method, made.effect.preconditioner))
+            FrameBody::Correction(correction) => {
+                self.method = Some((correction.effect.method, correction.effect.preconditioner))
             }
             FrameBody::Solution(solution) => self.solution = Some(solution.clone()),
             FrameBody::Error { problem: error } => self.hint.clone_from(&error.hint),
@@ -93,22 +93,22 @@ impl Told {
     }
 
     /// Returns the document without its `x`.
-    fn document<'a>(&'a self, session_id: SessionId, end: &'a End) -> SolveDocument<'a> {
+    fn to_document<'a>(&'a self, session_id: SessionId, end: &'a End) -> SolveResponse<'a> {
         let (method, preconditioner) = self.method.unzip();
         let accuracy = self.solution.as_ref().and_then(|solution| solution.accuracy.clone());
-        SolveDocument {
+        SolveResponse {
             session_id,
             converged: end.reason == EndReason::Converged,
             end_reason: end.reason,
             detail: &end.detail,
-            hint: self.hint.as_deref().or_else(|| way_out_of_limit(end.reason)),
+            hint: self.hint.as_deref().or_else(|| limit_hint(end.reason)),
             method,
             preconditioner,
             iterations: end.iterations,
             residual_norm: end.residual_norm,
             relative_residual: end.relative_residual,
             elapsed_ms: end.elapsed_ms,
-            accuracy: accuracy.unwrap_or_else(|| Accuracy::of_bound(StatedBound::NONE).into()),
+            accuracy: accuracy.unwrap_or_else(|| Accuracy::from_bound(ErrorBound::NONE).into()),
             warnings: &self.warnings,
             x: None,
         }
@@ -116,7 +116,7 @@ impl Told {
 }
 
 /// What helps where a limit ended the solve that the client has set.
-fn way_out_of_limit(reason: EndReason) -> Option<&'static str> {
+fn limit_hint(reason: EndReason) -> Option<&'static str> {
     match reason {
         EndReason::MaxIterations => Some("raise `max_iterations`"),
         EndReason::TimeBudget => Some("raise `time_budget_ms`"),

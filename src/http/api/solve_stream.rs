@@ -10,27 +10,27 @@ use futures_util::future::{Either, select};
 use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
-use crate::http::api::listen::describe_frames;
-use crate::http::api::solve_document::{self, solve_once};
-use crate::http::api::stream_body::{Listening, stream_response};
+use crate::http::api::solve_document::{self, disable_live};
+use crate::http::api::stream_body::{FrameSubscription, stream_response};
+use crate::http::api::subscribe::describe_frames;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
-use crate::http::request::address::query_pairs;
 use crate::http::request::negotiation::negotiate;
-use crate::node::{NewSession, Opened};
-use crate::policy::access::Right;
+use crate::http::request::params::query_pairs;
+use crate::node::{NewSession, OpenedSession};
+use crate::policy::access::Permission;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{Options, SolveRequest, SystemUpload};
-use crate::protocol::solution::SolveDocument;
+use crate::protocol::solution::SolveResponse;
 use crate::protocol::stream_format::StreamFormat;
-use crate::session::opening::PreparedSession;
+use crate::session::prepared::PreparedSession;
 use crate::stream::frame_channel::ClientSocket;
 
 pub const SOLVE: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/solve-stream",
-    access: AccessRule::needs(Right::Solve),
+    access: AccessRule::requires(Permission::Solve),
     handler: |route| route.to(solve_stream),
     operation: |operation| {
         describe_frames(describe_system(operation))
@@ -41,7 +41,7 @@ pub const SOLVE: Endpoint = Endpoint {
                  `Accept: application/json`, the response is one document when the solve has ended, \
                  whatever its outcome.",
             )
-            .content_of::<SolveDocument>(200, "application/json")
+            .typed_content::<SolveResponse>(200, "application/json")
             .problems(&[ProblemKind::TooManyStreams])
     },
 };
@@ -53,11 +53,11 @@ pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
     let parts = json!({ "matrix": SystemUpload::EXAMPLE_MATRIX, "vector": "1\n2\n3\n" });
     operation
         .query_fields::<Options>(|_| true)
-        .body_of::<SolveRequest>("application/json")
+        .typed_body::<SolveRequest>("application/json")
         .body_example("application/json", SolveRequest::example())
         .body("text/x-matrix-market", file)
         .body_example("text/x-matrix-market", SystemUpload::EXAMPLE_MATRIX)
-        .body_of::<SystemUpload>("multipart/form-data")
+        .typed_body::<SystemUpload>("multipart/form-data")
         .body_example("multipart/form-data", parts)
         .problems(&[InvalidQuery, InvalidSystem, UnsuitableMethod, TooManySessions])
         .problems(&[InsufficientMemory, TooManyFeeds])
@@ -68,39 +68,40 @@ async fn solve_stream(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let offers = ["application/x-ndjson", "text/event-stream", "application/json"];
-    let format = match negotiate(&request, &offers)? {
+    let supported = ["application/x-ndjson", "text/event-stream", "application/json"];
+    let format = match negotiate(&request, &supported)? {
         "application/json" => None,
         "text/event-stream" => Some(StreamFormat::Sse),
         _ => Some(StreamFormat::Ndjson),
     };
     access.authorize()?;
-    let place = access.enter()?;
-    let prepared = access.intake.receive(&request, payload, &query_pairs(&request)).await?;
-    access.confirm().await?;
-    let prepared = if format.is_some() { prepared } else { solve_once(prepared) };
+    let permit = access.acquire_stream_permit()?;
+    let prepared = access.decoder.read_session(&request, payload, &query_pairs(&request)).await?;
+    access.revalidate().await?;
+    let prepared = if format.is_some() { prepared } else { disable_live(prepared) };
     let flush_interval = prepared.stream.flush_interval;
-    let Opened { session, frames } = open(&access, prepared, Some(ClientSocket::default())).await?;
+    let OpenedSession { session, frames } =
+        open_session(&access, prepared, Some(ClientSocket::default())).await?;
     let frames = frames.ok_or_else(|| {
         Problem::new(ProblemKind::Internal, "the session was opened without its listener")
     })?;
     let Some(format) = format else {
-        let answered = pin!(solve_document::answer(session, frames));
-        return match select(answered, pin!(access.clone().ended())).await {
-            Either::Left((answer, _)) => answer,
+        let pending_response = pin!(solve_document::respond(session, frames));
+        return match select(pending_response, pin!(access.clone().revoked())).await {
+            Either::Left((response, _)) => response,
             Either::Right((problem, _)) => Err(problem.into()),
         };
     };
-    let listening = Listening { session, frames, format, flush_interval, place };
-    Ok(stream_response(&request, listening, &access))
+    let subscription = FrameSubscription { session, frames, format, flush_interval, permit };
+    Ok(stream_response(&request, subscription, &access))
 }
 
 /// Opens a prepared session.
-pub async fn open(
+pub async fn open_session(
     access: &Access,
     prepared: PreparedSession,
-    listener: Option<ClientSocket>,
-) -> Result<Opened, HttpProblem> {
+    subscriber: Option<ClientSocket>,
+) -> Result<OpenedSession, HttpProblem> {
     let PreparedSession { solver, stream, warnings } = prepared;
-    Ok(access.node.open(NewSession { solver, stream, warnings, listener }).await?)
+    Ok(access.node.open(NewSession { solver, stream, warnings, subscriber }).await?)
 }

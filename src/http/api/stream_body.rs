@@ -13,95 +13,95 @@ use actix_web::{HttpRequest, HttpResponse};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use crate::http::access::{Access, StreamPlace};
-use crate::http::api::coding::StreamCoder;
+use crate::http::access::{Access, StreamPermit};
+use crate::http::api::compression::GzipEncoder;
 use crate::http::transport::abortable_body::AbortableBody;
-use crate::http::transport::connection::{Connection, ConnectionShare};
-use crate::http::transport::flush::FlushTimer;
-use crate::http::transport::pump::{
-    BYTES_IN_A_ROW, CHUNK_BYTES, Pump, SHARED_RATIO, WHOLE_BYTES_MIN,
+use crate::http::transport::chunk_source::{
+    CHUNK_BYTES, ChunkSource, MIN_SHARED_CHUNK_BYTES, SHARED_CHUNK_DISCOUNT, YIELD_AFTER_BYTES,
 };
+use crate::http::transport::connection::{Connection, StreamGuard};
+use crate::http::transport::flush::FlushTimer;
 use crate::http::transport::socket_writer::Framing;
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
-use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::{End, Frame, FrameBody};
-use crate::protocol::frame_text::{FrameText, shared_text};
+use crate::protocol::frame_encoder::{FrameEncoder, shared_text};
+use crate::protocol::published_frames::PublishedFrames;
 use crate::protocol::sse;
 use crate::protocol::stream_format::StreamFormat;
 use crate::runtime::clock::Clock;
 use crate::stream::frame_channel::FrameReceiver;
 
 /// Frames on their way into a body.
-struct FramePump {
+struct FrameChunks {
     frames: FrameReceiver,
     format: StreamFormat,
-    waiting: VecDeque<Arc<Announcement>>,
+    queue: VecDeque<Arc<PublishedFrames>>,
     /// What is too long to be shared, frame by frame.
-    long: VecDeque<Arc<Frame>>,
-    rendering: Option<FrameText>,
-    gathered: Vec<u8>,
+    large_frames: VecDeque<Arc<Frame>>,
+    frame_encoder: Option<FrameEncoder>,
+    buffer: Vec<u8>,
     /// A chunk that is shared with other listeners; nothing is gathered then.
-    whole: Option<Bytes>,
-    coder: Option<StreamCoder>,
-    in_a_row: usize,
+    shared_chunk: Option<Bytes>,
+    gzip: Option<GzipEncoder>,
+    bytes_since_yield: usize,
     ended: bool,
     flush: Option<FlushTimer>,
     /// The last frame that was written, and the version of its system.
-    last: (FrameSequence, SystemVersion),
+    last_position: (FrameSequence, SystemVersion),
     /// Resolves to the end of the stream when its listener may no longer follow it.
-    access_ended: Option<LocalBoxFuture<'static, End>>,
+    access_revoked: Option<LocalBoxFuture<'static, End>>,
     end: Option<End>,
-    place: Option<StreamPlace>,
+    permit: Option<StreamPermit>,
     clock: Clock,
     session: SessionId,
-    _share: Option<ConnectionShare>,
+    _stream_guard: Option<StreamGuard>,
 }
 
 /// What is to be streamed, and how.
-pub struct Listening {
+pub struct FrameSubscription {
     pub session: SessionId,
     pub frames: FrameReceiver,
     pub format: StreamFormat,
     pub flush_interval: Option<Duration>,
-    pub place: Option<StreamPlace>,
+    pub permit: Option<StreamPermit>,
 }
 
 /// Returns the response that streams a session, compressed if the client asks for that.
 pub fn stream_response(
     request: &HttpRequest,
-    listening: Listening,
+    subscription: FrameSubscription,
     access: &Access,
 ) -> HttpResponse {
-    let coder = StreamCoder::for_client(request);
-    let coding = coder.as_ref().map(|_| StreamCoder::NAME);
-    let Listening { session, frames, format, flush_interval, place } = listening;
+    let gzip = GzipEncoder::negotiate(request);
+    let coding = gzip.as_ref().map(|_| GzipEncoder::CONTENT_CODING);
+    let FrameSubscription { session, frames, format, flush_interval, permit } = subscription;
     let (content_type, start) = match format {
         StreamFormat::Sse => ("text/event-stream", sse::STREAM_START),
         StreamFormat::Ndjson | StreamFormat::Messages => ("application/x-ndjson", &[][..]),
     };
     let connection = request.conn_data::<Connection>();
     let socket = frames.socket().clone();
-    let pump = FramePump {
-        _share: connection.map(Connection::share),
+    let source = FrameChunks {
+        _stream_guard: connection.map(Connection::track_stream),
         frames,
         format,
-        waiting: VecDeque::new(),
-        long: VecDeque::new(),
-        rendering: None,
-        gathered: start.to_vec(),
-        whole: None,
-        coder,
-        in_a_row: 0,
+        queue: VecDeque::new(),
+        large_frames: VecDeque::new(),
+        frame_encoder: None,
+        buffer: start.to_vec(),
+        shared_chunk: None,
+        gzip,
+        bytes_since_yield: 0,
         ended: false,
         flush: flush_interval.map(|interval| FlushTimer::new(&access.clock, interval)),
-        last: Default::default(),
-        access_ended: access.end_of_stream(session),
+        last_position: Default::default(),
+        access_revoked: access.end_on_revocation(session),
         end: None,
-        place,
+        permit,
         clock: access.clock.clone(),
         session,
     };
-    let body = AbortableBody::new(pump, socket, request, Framing::Chunked);
+    let body = AbortableBody::new(source, socket, request, Framing::Chunked);
     let mut response = HttpResponse::Ok();
     if let Some(coding) = coding {
         response.insert_header((CONTENT_ENCODING, coding));
@@ -115,46 +115,46 @@ pub fn stream_response(
         .streaming(body)
 }
 
-impl Pump for FramePump {
+impl ChunkSource for FrameChunks {
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
-        if self.in_a_row >= BYTES_IN_A_ROW {
-            self.in_a_row = 0;
+        if self.bytes_since_yield >= YIELD_AFTER_BYTES {
+            self.bytes_since_yield = 0;
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        if let Some(ended) = &mut self.access_ended
-            && let Poll::Ready(end) = ended.poll_unpin(context)
+        if let Some(revoked) = &mut self.access_revoked
+            && let Poll::Ready(end) = revoked.poll_unpin(context)
         {
-            (self.access_ended, self.end) = (None, Some(end));
+            (self.access_revoked, self.end) = (None, Some(end));
         }
         loop {
-            if let Some(whole) = self.whole.take() {
-                self.in_a_row += whole.len() / SHARED_RATIO;
-                return Poll::Ready(Some(Ok(whole)));
+            if let Some(shared_chunk) = self.shared_chunk.take() {
+                self.bytes_since_yield += shared_chunk.len() / SHARED_CHUNK_DISCOUNT;
+                return Poll::Ready(Some(Ok(shared_chunk)));
             }
-            if self.gathered.len() >= CHUNK_BYTES {
-                self.in_a_row += self.gathered.len();
-                return self.chunk();
+            if self.buffer.len() >= CHUNK_BYTES {
+                self.bytes_since_yield += self.buffer.len();
+                return self.take_chunk();
             }
-            if self.render() {
+            if self.encode_next() {
                 continue;
             }
             if self.ended {
-                return match self.gathered.is_empty() {
-                    true => Poll::Ready(self.coder.take().map(|coder| Ok(coder.finish().into()))),
-                    false => self.chunk(),
+                return match self.buffer.is_empty() {
+                    true => Poll::Ready(self.gzip.take().map(|gzip| Ok(gzip.finish().into()))),
+                    false => self.take_chunk(),
                 };
             }
             match self.frames.poll_next(context) {
-                Poll::Ready(Some(batch)) => self.waiting.extend(batch.0),
+                Poll::Ready(Some(batch)) => self.queue.extend(batch.0),
                 Poll::Ready(None) => self.ended = true,
                 Poll::Pending => {
-                    self.in_a_row = 0;
-                    let flush = self.flush.as_mut().filter(|_| !self.gathered.is_empty());
-                    let must_wait = flush.is_some_and(|flush| flush.holds_back(context));
-                    match self.gathered.is_empty() || must_wait {
+                    self.bytes_since_yield = 0;
+                    let flush = self.flush.as_mut().filter(|_| !self.buffer.is_empty());
+                    let must_wait = flush.is_some_and(|flush| flush.is_pending(context));
+                    match self.buffer.is_empty() || must_wait {
                         true => return Poll::Pending,
-                        false => return self.chunk(),
+                        false => return self.take_chunk(),
                     }
                 }
             }
@@ -162,22 +162,22 @@ impl Pump for FramePump {
     }
 }
 
-fn place_of(frame: &Arc<Frame>) -> (FrameSequence, SystemVersion) {
+fn frame_position(frame: &Arc<Frame>) -> (FrameSequence, SystemVersion) {
     (frame.sequence, frame.system_version)
 }
 
-impl FramePump {
+impl FrameChunks {
     /// Writes the next announcement, or the next piece of one that is too long for that; tells whether there
     /// was one.
-    fn render(&mut self) -> bool {
-        if self.rendering.is_none() {
-            let next = self.long.pop_front().filter(|_| self.end.is_none());
-            self.last = next.as_ref().map_or(self.last, place_of);
-            self.rendering = next.map(|frame| FrameText::new(frame, self.format));
+    fn encode_next(&mut self) -> bool {
+        if self.frame_encoder.is_none() {
+            let next = self.large_frames.pop_front().filter(|_| self.end.is_none());
+            self.last_position = next.as_ref().map_or(self.last_position, frame_position);
+            self.frame_encoder = next.map(|frame| FrameEncoder::new(frame, self.format));
         }
-        if let Some(text) = &mut self.rendering {
-            if text.append(&mut self.gathered, CHUNK_BYTES) {
-                self.rendering = None;
+        if let Some(text) = &mut self.frame_encoder {
+            if text.append(&mut self.buffer, CHUNK_BYTES) {
+                self.frame_encoder = None;
             }
             return true;
         }
@@ -185,18 +185,18 @@ impl FramePump {
             self.write_end(end);
             return false;
         }
-        let Some(announcement) = self.waiting.pop_front() else { return false };
-        if let Some(last) = announcement.frames().last() {
-            self.last = place_of(last);
+        let Some(published) = self.queue.pop_front() else { return false };
+        if let Some(last) = published.frames().last() {
+            self.last_position = frame_position(last);
             // Whoever has read it may come again at once.
             if let FrameBody::End(_) = last.body {
-                self.place = None;
+                self.permit = None;
             }
         }
-        match shared_text(&announcement, self.format) {
-            Some(text) if self.is_chunk(text) => self.whole = Some(text.clone()),
-            Some(text) => self.gathered.extend_from_slice(text),
-            None => self.long.extend(announcement.frames().iter().cloned()),
+        match shared_text(&published, self.format) {
+            Some(text) if self.can_send_shared(text) => self.shared_chunk = Some(text.clone()),
+            Some(text) => self.buffer.extend_from_slice(text),
+            None => self.large_frames.extend(published.frames().iter().cloned()),
         }
         true
     }
@@ -204,33 +204,33 @@ impl FramePump {
     /// Ends the stream for its listener alone. The frame has the number of the one before it, so that he who comes back
     /// misses nothing.
     fn write_end(&mut self, end: End) {
-        let (sequence, system_version) = self.last;
+        let (sequence, system_version) = self.last_position;
         let (session_id, timestamp) = (self.session, self.clock.wall());
         let body = FrameBody::End(end);
         let frame = Frame { session_id, sequence, timestamp, system_version, body };
-        FrameText::new(Arc::new(frame), self.format).append(&mut self.gathered, CHUNK_BYTES);
-        self.waiting.clear();
-        self.long.clear();
-        (self.ended, self.place) = (true, None);
+        FrameEncoder::new(Arc::new(frame), self.format).append(&mut self.buffer, CHUNK_BYTES);
+        self.queue.clear();
+        self.large_frames.clear();
+        (self.ended, self.permit) = (true, None);
     }
 
     /// Whether a text may go out as it is, with nothing to wait for.
-    fn is_chunk(&self, text: &Bytes) -> bool {
-        let is_plain = self.coder.is_none() && self.flush.is_none();
-        is_plain && self.gathered.is_empty() && text.len() >= WHOLE_BYTES_MIN
+    fn can_send_shared(&self, text: &Bytes) -> bool {
+        let is_plain = self.gzip.is_none() && self.flush.is_none();
+        is_plain && self.buffer.is_empty() && text.len() >= MIN_SHARED_CHUNK_BYTES
     }
 
-    fn chunk(&mut self) -> Poll<Option<io::Result<Bytes>>> {
+    fn take_chunk(&mut self) -> Poll<Option<io::Result<Bytes>>> {
         if let Some(flush) = &mut self.flush {
             flush.restart();
         }
-        if let Some(coder) = &mut self.coder {
-            let encoded = coder.encode(&self.gathered);
-            self.gathered.clear();
+        if let Some(gzip) = &mut self.gzip {
+            let encoded = gzip.encode(&self.buffer);
+            self.buffer.clear();
             return Poll::Ready(Some(Ok(encoded.into())));
         }
-        let capacity = self.gathered.len().min(CHUNK_BYTES) + CHUNK_BYTES / 16;
-        let chunk = std::mem::replace(&mut self.gathered, Vec::with_capacity(capacity));
-        Poll::Ready(Some(Ok(Bytes::from(chunk))))
+        let capacity = self.buffer.len().min(CHUNK_BYTES) + CHUNK_BYTES / 16;
+        let take_chunk = std::mem::replace(&mut self.buffer, Vec::with_capacity(capacity));
+        Poll::Ready(Some(Ok(Bytes::from(take_chunk))))
     }
 }

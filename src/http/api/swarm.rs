@@ -8,7 +8,7 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::node::{NodeError, Swarm};
+use crate::node::{Membership, NodeError};
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::status::{SwarmNode, SwarmStatus};
 use crate::runtime::storage::Peer;
@@ -36,14 +36,14 @@ async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, Htt
         Err(NodeError::Forbidden(_)) => None,
         health => Some(health?.running_sessions),
     };
-    let swarm = access.node.swarm();
+    let swarm = access.node.membership();
     let outdated_ms = access.node.outdated_ms();
-    let nodes = swarm.map_or_else(Vec::new, |Swarm { own, others, .. }| {
+    let nodes = swarm.map_or_else(Vec::new, |Membership { own, others, .. }| {
         let others = others.into_iter().map(|peer| {
-            let of_peer = sessions.map(|_| peer.sessions);
-            describe(peer, of_peer, false)
+            let peer_sessions = sessions.map(|_| peer.sessions);
+            to_swarm_node(peer, peer_sessions, false)
         });
-        [describe(own, sessions, true)].into_iter().chain(others).collect()
+        [to_swarm_node(own, sessions, true)].into_iter().chain(others).collect()
     });
     let rejected_links = sessions.and(access.node.rejected_links());
     let (validators, contradictions) = (access.node.validators(), access.node.contradictions());
@@ -51,8 +51,8 @@ async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, Htt
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
 }
 
-fn describe(peer: Peer, sessions: Option<usize>, is_self: bool) -> SwarmNode {
-    let Peer { address, host, lease_left, .. } = peer;
-    let lease_remaining_ms = lease_left.as_millis() as u64;
+fn to_swarm_node(peer: Peer, sessions: Option<usize>, is_self: bool) -> SwarmNode {
+    let Peer { address, host, lease_remaining, .. } = peer;
+    let lease_remaining_ms = lease_remaining.as_millis() as u64;
     SwarmNode { address: address.to_string(), host, sessions, lease_remaining_ms, is_self }
 }

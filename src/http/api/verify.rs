@@ -10,24 +10,26 @@ use crate::http::api::certificate::certify;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
-use crate::http::request::address::at_least_of;
-use crate::http::request::body::{BodyKind, kind_of};
+use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::received::items_of;
-use crate::policy::access::Right;
-use crate::protocol::json::{Fault, Faults, to_vec};
+use crate::http::request::params::at_least_param;
+use crate::http::request::raw::max_json_items;
+use crate::policy::access::Permission;
+use crate::protocol::json::{FieldError, FieldErrors, to_vec};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request;
-use crate::protocol::verification::{LooksAt, VerificationResult, VerifyAnswer, VerifyRequest};
-use crate::session::messages::{Challenge, QuestionUnavailable};
+use crate::protocol::verification::{
+    RowSelection, VerificationResult, VerifyRequest, VerifyResponse,
+};
+use crate::session::messages::{Challenge, QueryError};
 
 /// An item of a body is a row at most, beside the text that it was read from.
-const BYTES_OF_ITEM: u64 = 8;
+const BYTES_PER_ITEM: u64 = 8;
 
 pub const VERIFY: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/verify",
-    access: AccessRule::needs(Right::Read),
+    access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(verify),
     operation: |operation| {
         use ProblemKind::*;
@@ -38,8 +40,8 @@ pub const VERIFY: Endpoint = Endpoint {
                  `certificate`, the validators check the state too.",
             )
             .reads_your_writes()
-            .body_of::<request::VerifyRequest>("application/json")
-            .json::<VerifyAnswer>(200, "The result")
+            .typed_body::<request::VerifyRequest>("application/json")
+            .json::<VerifyResponse>(200, "The result")
             .problems(&[UnknownSession, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
             .problems(&[InsufficientMemory, NotCertified, SolutionNotReady])
     },
@@ -52,24 +54,25 @@ async fn verify(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     access.authorize()?;
-    let access = access.at_least(at_least_of(&request)?);
-    let (_, encoding) = kind_of(&request, &[BodyKind::Json])?;
+    let access = access.at_least(at_least_param(&request)?);
+    let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let decode = VerifyRequest::from_json;
-    let bytes_of = |text: &[u8]| BYTES_OF_ITEM * items_of(text);
-    let asked = access.intake.receive_whole(&request, payload, encoding, bytes_of, decode).await?;
-    access.confirm().await?;
+    let estimate_bytes = |text: &[u8]| BYTES_PER_ITEM * max_json_items(text);
+    let query =
+        access.decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await?;
+    access.revalidate().await?;
     Ok(HttpResponse::Ok()
         .content_type("application/json")
         .insert_header(("cache-control", "no-store"))
-        .body(check(&access, asked).await?))
+        .body(run_verification(&access, query).await?))
 }
 
 /// Checks as asked and answers with the document of the result.
 ///
 /// # Errors
 /// The session takes no questions, or has no such rows.
-pub async fn check(access: &Access, asked: VerifyRequest) -> Result<Vec<u8>, Problem> {
-    let VerifyRequest { session, looks_at, certificate, warnings } = asked;
+pub async fn run_verification(access: &Access, query: VerifyRequest) -> Result<Vec<u8>, Problem> {
+    let VerifyRequest { session, selection, certificate, warnings } = query;
     // This comes first: it waits for a solved state.
     let certification = match certificate {
         Some(request) => {
@@ -77,21 +80,21 @@ pub async fn check(access: &Access, asked: VerifyRequest) -> Result<Vec<u8>, Pro
         }
         None => None,
     };
-    let challenge = match &looks_at {
-        LooksAt::Probes(probes) => Challenge::Random { probes: *probes },
-        LooksAt::Rows(rows) => Challenge::Rows(rows.clone()),
-        LooksAt::All => Challenge::Exhaustive,
+    let challenge = match &selection {
+        RowSelection::Probes(probes) => Challenge::Random { probes: *probes },
+        RowSelection::Rows(rows) => Challenge::Rows(rows.clone()),
+        RowSelection::All => Challenge::Exhaustive,
     };
-    let verification = match (access.node.verify(session, challenge).await, &looks_at) {
+    let verification = match (access.node.verify(session, challenge).await, &selection) {
         (Ok(verification), _) => verification,
-        (Err(QuestionUnavailable::OutOfRange { unknowns }), LooksAt::Rows(rows)) => {
-            return Err(beyond(rows, unknowns));
+        (Err(QueryError::OutOfRange { unknowns }), RowSelection::Rows(rows)) => {
+            return Err(rows_out_of_range(rows, unknowns));
         }
         (Err(unavailable), _) => return Err(unavailable.into()),
     };
     let result = VerificationResult::from(verification);
-    Ok(to_vec(&VerifyAnswer {
-        r#type: VerifyAnswer::TYPE,
+    Ok(to_vec(&VerifyResponse {
+        r#type: VerifyResponse::TYPE,
         session_id: session,
         timestamp: access.clock.wall(),
         system_version: result.checked_version,
@@ -102,14 +105,14 @@ pub async fn check(access: &Access, asked: VerifyRequest) -> Result<Vec<u8>, Pro
 }
 
 /// Rows that there are not.
-fn beyond(rows: &[u32], unknowns: usize) -> Problem {
-    let mut faults = Faults::default();
+fn rows_out_of_range(rows: &[u32], unknowns: usize) -> Problem {
+    let mut errors = FieldErrors::default();
     for row in rows.iter().filter(|row| **row as usize >= unknowns) {
-        faults.push(Fault {
+        errors.push(FieldError {
             pointer: "/rows".to_owned(),
             expected: format!("rows below {unknowns}, the number of unknowns"),
             found: row.to_string(),
         });
     }
-    Problem::of_faults(ProblemKind::InvalidRequest, &faults)
+    Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)
 }

@@ -12,40 +12,43 @@ use actix_web::middleware::Next;
 use actix_web::web::Bytes;
 
 /// Has every answer that is one JSON document end with a newline.
-pub async fn end_documents<B: MessageBody + 'static>(
+pub async fn append_newline_to_json<B: MessageBody + 'static>(
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<EitherBody<B>>, Error> {
     let response = next.call(request).await?;
-    if !is_document(response.headers()) {
+    if !is_json(response.headers()) {
         return Ok(response.map_into_left_body());
     }
     Ok(response.map_body(|_, body| {
-        EitherBody::right(BoxBody::new(Document { text: Some(body.boxed()), is_ended: false }))
+        EitherBody::right(BoxBody::new(NewlineTerminated {
+            inner: Some(body.boxed()),
+            is_newline_sent: false,
+        }))
     }))
 }
 
-fn is_document(headers: &HeaderMap) -> bool {
+fn is_json(headers: &HeaderMap) -> bool {
     let media_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let media_type = media_type.and_then(|value| value.split(';').next()).map(str::trim);
     matches!(media_type, Some("application/json" | "application/problem+json"))
 }
 
 /// A text and the newline after it.
-struct Document {
+struct NewlineTerminated {
     /// Until it has ended; it must not be asked again then.
-    text: Option<BoxBody>,
-    is_ended: bool,
+    inner: Option<BoxBody>,
+    is_newline_sent: bool,
 }
 
-impl MessageBody for Document {
+impl MessageBody for NewlineTerminated {
     type Error = Box<dyn StdError>;
 
     fn size(&self) -> BodySize {
-        let left = u64::from(!self.is_ended);
-        match self.text.as_ref().map_or(BodySize::Sized(0), MessageBody::size) {
-            BodySize::None => BodySize::Sized(left),
-            BodySize::Sized(bytes) => BodySize::Sized(bytes + left),
+        let newline_bytes = u64::from(!self.is_newline_sent);
+        match self.inner.as_ref().map_or(BodySize::Sized(0), MessageBody::size) {
+            BodySize::None => BodySize::Sized(newline_bytes),
+            BodySize::Sized(bytes) => BodySize::Sized(bytes + newline_bytes),
             BodySize::Stream => BodySize::Stream,
         }
     }
@@ -55,13 +58,13 @@ impl MessageBody for Document {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Bytes, Self::Error>>> {
         let this = self.get_mut();
-        if let Some(text) = &mut this.text {
-            if let Some(piece) = ready!(Pin::new(text).poll_next(context)) {
-                return Poll::Ready(Some(piece));
+        if let Some(inner) = &mut this.inner {
+            if let Some(chunk) = ready!(Pin::new(inner).poll_next(context)) {
+                return Poll::Ready(Some(chunk));
             }
-            this.text = None;
+            this.inner = None;
         }
-        let is_ended = std::mem::replace(&mut this.is_ended, true);
-        Poll::Ready((!is_ended).then(|| Ok(Bytes::from_static(b"\n"))))
+        let is_newline_sent = std::mem::replace(&mut this.is_newline_sent, true);
+        Poll::Ready((!is_newline_sent).then(|| Ok(Bytes::from_static(b"\n"))))
     }
 }

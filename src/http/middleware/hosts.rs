@@ -19,32 +19,35 @@ use crate::protocol::problem::{Problem, ProblemKind};
 /// The names that requests may ask for, whatever the port.
 #[derive(Debug, Clone)]
 pub struct AllowedHosts {
-    named: Vec<String>,
-    all: bool,
+    allowlist: Vec<String>,
+    allow_all: bool,
 }
 
 impl AllowedHosts {
     /// Names of this machine and those in `named`, among which `*` allows all. A server that listens on
     /// other addresses than loopback cannot know its names: it answers to all unless some are named.
-    pub fn new(listens_on: IpAddr, named: &[String]) -> Self {
-        let unknown = named.is_empty() && !listens_on.is_loopback();
-        Self { named: named.to_vec(), all: unknown || named.iter().any(|name| name == "*") }
+    pub fn new(bind_address: IpAddr, allowlist: &[String]) -> Self {
+        let is_unrestricted = allowlist.is_empty() && !bind_address.is_loopback();
+        Self {
+            allowlist: allowlist.to_vec(),
+            allow_all: is_unrestricted || allowlist.iter().any(|name| name == "*"),
+        }
     }
 
     /// Whether a request for this `host[:port]` is answered.
     fn allows(&self, authority: &str) -> bool {
-        if self.all {
+        if self.allow_all {
             return true;
         }
         let Ok(authority) = authority.parse::<Authority>() else { return false };
         let host = authority.host();
         let host = host.strip_suffix('.').unwrap_or(host);
-        is_of_this_machine(host) || self.named.iter().any(|name| name.eq_ignore_ascii_case(host))
+        is_loopback_host(host) || self.allowlist.iter().any(|name| name.eq_ignore_ascii_case(host))
     }
 }
 
 /// `localhost`, names below it, `127.0.0.0/8` and `[::1]`: no other machine can own these (RFC 6761).
-fn is_of_this_machine(host: &str) -> bool {
+fn is_loopback_host(host: &str) -> bool {
     let host = host.to_ascii_lowercase();
     if let Some(inner) = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
         return inner.parse().is_ok_and(|address: Ipv6Addr| address.to_canonical().is_loopback());
@@ -56,7 +59,7 @@ fn is_of_this_machine(host: &str) -> bool {
 
 /// Refuses requests for a name that is not this server's. Browsers always say which name they ask for;
 /// a request without any comes from a program.
-pub async fn refuse_unknown_hosts<B: MessageBody + 'static>(
+pub async fn reject_unknown_hosts<B: MessageBody + 'static>(
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<EitherBody<B>>, Error> {
@@ -73,7 +76,7 @@ pub async fn refuse_unknown_hosts<B: MessageBody + 'static>(
     let detail = "this server does not go by the name that the request asks for";
     let problem = HttpProblem::from(
         Problem::new(ProblemKind::HostNotAllowed, detail)
-            .with_way_out("start the server with `--allow-host` naming it, or ask for `localhost`"),
+            .with_hint("start the server with `--allow-host` naming it, or ask for `localhost`"),
     );
     Ok(request.into_response(problem.error_response()).map_into_right_body())
 }
@@ -84,19 +87,19 @@ mod tests {
 
     use super::*;
 
-    fn check(listens_on: IpAddr, named: &[&str], cases: &[(&str, bool)]) {
-        let named: Vec<String> = named.iter().map(|&name| name.to_owned()).collect();
-        let hosts = AllowedHosts::new(listens_on, &named);
+    fn check(bind_address: IpAddr, allowlist: &[&str], cases: &[(&str, bool)]) {
+        let allowlist: Vec<String> = allowlist.iter().map(|&name| name.to_owned()).collect();
+        let hosts = AllowedHosts::new(bind_address, &allowlist);
         for &(authority, expected) in cases {
-            assert_eq!(hosts.allows(authority), expected, "`{authority}` with {named:?}");
+            assert_eq!(hosts.allows(authority), expected, "`{authority}` with {allowlist:?}");
         }
     }
 
     #[test]
-    fn on_loopback_names_of_this_machine_are_allowed_and_no_others() {
-        for listens_on in [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)] {
+    fn loopback_server_allows_only_loopback_hosts() {
+        for bind_address in [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)] {
             check(
-                listens_on,
+                bind_address,
                 &[],
                 &[
                     ("localhost", true),
@@ -123,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_added_to_those_of_this_machine() {
+    fn allowlist_extends_loopback_hosts() {
         check(
             Ipv4Addr::LOCALHOST.into(),
             &["Weir.example"],
@@ -132,10 +135,10 @@ mod tests {
     }
 
     #[test]
-    fn a_server_on_other_addresses_checks_only_when_names_are_given() {
-        let anywhere = Ipv4Addr::UNSPECIFIED.into();
-        check(anywhere, &[], &[("evil.example", true), ("10.0.0.1:3000", true)]);
-        check(anywhere, &["weir.example"], &[("evil.example", false), ("weir.example", true)]);
+    fn public_server_checks_hosts_only_with_allowlist() {
+        let unspecified = Ipv4Addr::UNSPECIFIED.into();
+        check(unspecified, &[], &[("evil.example", true), ("10.0.0.1:3000", true)]);
+        check(unspecified, &["weir.example"], &[("evil.example", false), ("weir.example", true)]);
         check(Ipv4Addr::LOCALHOST.into(), &["*"], &[("evil.example", true)]);
     }
 }

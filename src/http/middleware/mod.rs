@@ -1,6 +1,6 @@
 //! Checks and adjustments that apply to every request or response.
 
-pub(super) mod cross_origin;
+pub(super) mod cors;
 pub(super) mod final_newline;
 pub(super) mod hosts;
 pub(super) mod unread_body;

@@ -23,30 +23,31 @@ pub const LINGER: Duration = Duration::from_secs(1);
 
 /// The body of a request, which is there until the request has its answer.
 #[derive(Clone)]
-pub struct WatchedBody(Rc<Watched>);
+pub struct TrackedBody(Rc<TrackedBodyInner>);
 
-struct Watched {
+struct TrackedBodyInner {
     body: RefCell<Payload>,
     is_unread: Cell<bool>,
 }
 
-impl WatchedBody {
+impl TrackedBody {
     /// Watches how far the body of a request is read.
-    pub fn of(request: &mut ServiceRequest) -> Self {
+    pub fn wrap(request: &mut ServiceRequest) -> Self {
         let headers = request.headers();
         let has_length = headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
         // HTTP/2 says nothing of a body before it comes.
-        let may_have = request.version() >= Version::HTTP_2
+        let may_have_body = request.version() >= Version::HTTP_2
             && !headers.contains_key(CONTENT_LENGTH)
             && ![Method::GET, Method::HEAD].contains(request.method());
-        let is_unread = has_length || may_have || headers.contains_key(TRANSFER_ENCODING);
+        let is_unread = has_length || may_have_body || headers.contains_key(TRANSFER_ENCODING);
         let body = if is_unread { request.take_payload() } else { Payload::None };
-        let watched = Watched { body: RefCell::new(body), is_unread: Cell::new(is_unread) };
-        let watched = Self(Rc::new(watched));
+        let tracked =
+            TrackedBodyInner { body: RefCell::new(body), is_unread: Cell::new(is_unread) };
+        let tracked = Self(Rc::new(tracked));
         if is_unread {
-            request.set_payload(Payload::Stream { payload: Box::pin(watched.clone()) });
+            request.set_payload(Payload::Stream { payload: Box::pin(tracked.clone()) });
         }
-        watched
+        tracked
     }
 
     pub fn is_unread(&self) -> bool {
@@ -54,7 +55,7 @@ impl WatchedBody {
     }
 }
 
-impl Stream for WatchedBody {
+impl Stream for TrackedBody {
     type Item = Result<Bytes, PayloadError>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -65,14 +66,14 @@ impl Stream for WatchedBody {
 }
 
 /// Takes what still comes of a body, for as long as [`LINGER`], beside whatever else is done.
-pub fn throw_away(
+pub fn discard_body(
     mut body: impl Stream<Item = Result<Bytes, PayloadError>> + Unpin + 'static,
     clock: &Clock,
 ) {
-    let limit = clock.sleep(LINGER);
+    let timeout = clock.sleep(LINGER);
     actix_web::rt::spawn(async move {
         // A connection that has broken says so again and again.
-        let rest = pin!(async { while let Some(Ok(_)) = body.next().await {} });
-        select(rest, pin!(limit)).await;
+        let drain = pin!(async { while let Some(Ok(_)) = body.next().await {} });
+        select(drain, pin!(timeout)).await;
     });
 }

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::http::access::AccessRule;
-use crate::http::request::address::WAIT_MAX;
+use crate::http::request::params::MAX_WAIT;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
 
@@ -74,7 +74,7 @@ impl<'c> Operation<'c> {
             .problems(&[HttpsRequired, HostNotAllowed, Internal, Draining, StoreUnavailable])
             .problems(&[NotSessionOwner, OwnerUnreachable, LeaseExpired]);
         if access.is_authenticated {
-            let key = json!({ "key": access.right.as_slice() });
+            let key = json!({ "key": access.permission.as_slice() });
             // A link replaces the key for reading its session.
             let takes_link = method == Method::GET && path.contains("{id}");
             let security = if takes_link { json!([key, { "link": [] }]) } else { json!([key]) };
@@ -146,7 +146,7 @@ impl<'c> Operation<'c> {
     /// Adds the parameter `wait_ms`.
     pub fn wait_ms(self, description: &str) -> Self {
         let schema =
-            json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MAX.as_millis() as u64 });
+            json!({ "type": "integer", "minimum": 0, "maximum": MAX_WAIT.as_millis() as u64 });
         self.query("wait_ms", description, schema)
     }
 
@@ -180,7 +180,7 @@ impl<'c> Operation<'c> {
     }
 
     /// Adds a form of the request body whose schema is derived from `T`.
-    pub fn body_of<T: JsonSchema>(self, media_type: &str) -> Self {
+    pub fn typed_body<T: JsonSchema>(self, media_type: &str) -> Self {
         let schema = self.components.request::<T>();
         self.body(media_type, schema)
     }
@@ -198,12 +198,12 @@ impl<'c> Operation<'c> {
 
     /// Adds a response that is a `T` as JSON.
     pub fn json<T: JsonSchema>(self, status: u16, description: &str) -> Self {
-        self.response(status, description).content_of::<T>(status, "application/json")
+        self.response(status, description).typed_content::<T>(status, "application/json")
     }
 
     /// Adds a response that is text.
     pub fn text(self, status: u16, media_type: &str, description: &str) -> Self {
-        self.response(status, description).content_of::<String>(status, media_type)
+        self.response(status, description).typed_content::<String>(status, media_type)
     }
 
     /// Adds a form of a response.
@@ -213,7 +213,7 @@ impl<'c> Operation<'c> {
     }
 
     /// Adds a form of a response whose schema is derived from `T`.
-    pub fn content_of<T: JsonSchema>(self, status: u16, media_type: &str) -> Self {
+    pub fn typed_content<T: JsonSchema>(self, status: u16, media_type: &str) -> Self {
         let schema = self.components.response::<T>();
         self.content(status, media_type, schema)
     }
@@ -237,7 +237,7 @@ impl<'c> Operation<'c> {
         for kind in BTreeSet::from_iter(std::mem::take(&mut self.problems)) {
             let response = self.response_mut(kind.status());
             let titles = match response["description"].as_str() {
-                Some(others) => format!("{others}; {}", uncapitalized(kind.title())),
+                Some(others) => format!("{others}; {}", lowercase_first(kind.title())),
                 None => kind.title().to_owned(),
             };
             response["description"] = titles.into();
@@ -254,7 +254,7 @@ impl<'c> Operation<'c> {
     }
 }
 
-fn uncapitalized(title: &str) -> String {
+fn lowercase_first(title: &str) -> String {
     let mut letters = title.chars();
     letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()
 }

@@ -1,8 +1,8 @@
 //! Reading a request: its URL, content negotiation, and its body up to a decoded system.
 
-pub(super) mod address;
 pub(super) mod body;
+pub(super) mod decoder;
 pub(super) mod form;
-pub(super) mod intake;
 pub(super) mod negotiation;
-pub mod received;
+pub(super) mod params;
+pub mod raw;

@@ -17,10 +17,10 @@ pub fn negotiate(
 ) -> Result<&'static str, HttpProblem> {
     let accepted = header_list(request.headers(), ACCEPT);
     preferred(accepted.as_deref(), offers).ok_or_else(|| {
-        let asked = accepted.unwrap_or_default();
-        let asked: String = asked.chars().take(100).collect();
-        Problem::new(ProblemKind::NotAcceptable, format!("nothing here is `{asked}`"))
-            .with_way_out(format!("accept one of {}", offers.join(", ")))
+        let accept = accepted.unwrap_or_default();
+        let accept: String = accept.chars().take(100).collect();
+        Problem::new(ProblemKind::NotAcceptable, format!("nothing here is `{accept}`"))
+            .with_hint(format!("accept one of {}", offers.join(", ")))
             .into()
     })
 }
@@ -46,7 +46,7 @@ pub fn preferred(accept: Option<&str>, offers: &[&'static str]) -> Option<&'stat
     };
     let mut best: Option<(&'static str, f64)> = None;
     for &offer in offers {
-        let quality = quality_of(accept, offer);
+        let quality = quality_value(accept, offer);
         if quality > 0.0 && best.is_none_or(|(_, best)| quality > best) {
             best = Some((offer, quality));
         }
@@ -55,7 +55,7 @@ pub fn preferred(accept: Option<&str>, offers: &[&'static str]) -> Option<&'stat
 }
 
 /// The quality that the most specific range of `accept` gives to `offer`; 0 where none matches.
-fn quality_of(accept: &str, offer: &str) -> f64 {
+fn quality_value(accept: &str, offer: &str) -> f64 {
     let kind = offer.split('/').next().unwrap_or(offer);
     let mut found = (0, 0.0);
     for range in accept.split(',') {
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn codings_are_chosen_the_same_way() {
+    fn content_codings_are_negotiated_like_media_types() {
         let offers = ["gzip", "identity"];
         for (accept, expected) in [
             ("deflate, gzip, br, zstd", Some("gzip")),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_range_decides_and_ties_go_to_the_first_offer() {
+    fn most_specific_range_wins_and_ties_go_to_first_offer() {
         check(None, Some("application/x-ndjson"));
         check(Some("*/*"), Some("application/x-ndjson"));
         check(Some("text/event-stream"), Some("text/event-stream"));

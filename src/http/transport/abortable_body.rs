@@ -21,8 +21,8 @@ use actix_web::web::Bytes;
 use futures_util::{FutureExt, Stream};
 use tokio::sync::oneshot;
 
+use crate::http::transport::chunk_source::ChunkSource;
 use crate::http::transport::connection::Connection;
-use crate::http::transport::pump::Pump;
 use crate::http::transport::socket_writer::{Framing, SocketWriter};
 use crate::stream::frame_channel::ClientSocket;
 
@@ -32,21 +32,21 @@ pub struct Abortable<P>(Rc<RefCell<Option<P>>>);
 
 /// A body that lets go of what it holds when its client is given up.
 pub struct AbortableBody<P> {
-    pump: Abortable<P>,
-    way: Way,
-    _watch: Option<AbortOnDrop<()>>,
+    source: Abortable<P>,
+    mode: WriteMode,
+    _watchdog: Option<AbortOnDrop<()>>,
 }
 
 /// How the chunks reach the socket.
-enum Way {
+enum WriteMode {
     /// Through the dispatcher, which asks for a chunk when the client has taken those before.
     Dispatcher(ClientSocket),
     /// Through the dispatcher, which would ask for chunks while earlier ones wait: each is given when the system has
     /// taken the one before, as by a task of its own.
-    InTurn(Connection, ClientSocket, Option<oneshot::Receiver<()>>),
+    Lockstep(Connection, ClientSocket, Option<oneshot::Receiver<()>>),
     /// By a task of their own, from when the dispatcher first asks for the body.
-    Own(Connection, ClientSocket, Framing),
-    Writing(AbortOnDrop<io::Result<()>>),
+    DirectPending(Connection, ClientSocket, Framing),
+    Direct(AbortOnDrop<io::Result<()>>),
 }
 
 /// A task that ends with its holder.
@@ -61,38 +61,38 @@ impl<T> Drop for AbortOnDrop<T> {
 /// The client was given up, because it took nothing for too long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the client took nothing for too long")]
-pub struct GivenUp;
+pub struct ClientStalled;
 
-impl<P: Pump + 'static> AbortableBody<P> {
+impl<P: ChunkSource + 'static> AbortableBody<P> {
     /// A body for the client of `socket`, which made `request`. When a session gives that up, what the pump
     /// holds is dropped and the connection is shut down. HTTP/2 carries several streams: there the others go
     /// on, and this one is reset as soon as its client takes data again.
-    pub fn new(pump: P, socket: ClientSocket, request: &HttpRequest, framing: Framing) -> Self {
-        let pump = Abortable(Rc::new(RefCell::new(Some(pump))));
+    pub fn new(source: P, socket: ClientSocket, request: &HttpRequest, framing: Framing) -> Self {
+        let source = Abortable(Rc::new(RefCell::new(Some(source))));
         let connection = request.conn_data::<Connection>();
-        let watch = connection.map(|connection| {
-            let (connection, pump, socket) = (connection.clone(), pump.clone(), socket.clone());
+        let watchdog = connection.map(|connection| {
+            let (connection, source, socket) = (connection.clone(), source.clone(), socket.clone());
             AbortOnDrop(actix_web::rt::spawn(async move {
-                socket.given_up().await;
-                drop(pump.0.take());
+                socket.aborted().await;
+                drop(source.0.take());
                 connection.shut_down_if_unused();
             }))
         });
-        let way = match (request.version(), connection.cloned()) {
+        let mode = match (request.version(), connection.cloned()) {
             (Version::HTTP_11, Some(connection)) if !connection.is_encrypted() => {
-                Way::Own(connection, socket, framing)
+                WriteMode::DirectPending(connection, socket, framing)
             }
-            (Version::HTTP_2, _) | (_, None) => Way::Dispatcher(socket),
-            (_, Some(connection)) => Way::InTurn(connection, socket, None),
+            (Version::HTTP_2, _) | (_, None) => WriteMode::Dispatcher(socket),
+            (_, Some(connection)) => WriteMode::Lockstep(connection, socket, None),
         };
-        Self { pump, way, _watch: watch }
+        Self { source, mode, _watchdog: watchdog }
     }
 }
 
 impl<P> Drop for AbortableBody<P> {
     fn drop(&mut self) {
         // The tasks hold it for a moment longer, and the session is to know at once.
-        drop(self.pump.0.take());
+        drop(self.source.0.take());
     }
 }
 
@@ -102,53 +102,53 @@ impl<P> Clone for Abortable<P> {
     }
 }
 
-impl<P: Pump> Pump for Abortable<P> {
+impl<P: ChunkSource> ChunkSource for Abortable<P> {
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
         match &mut *self.0.borrow_mut() {
-            Some(pump) => pump.poll_chunk(context),
-            None => Poll::Ready(Some(Err(io::Error::other(GivenUp)))),
+            Some(source) => source.poll_chunk(context),
+            None => Poll::Ready(Some(Err(io::Error::other(ClientStalled)))),
         }
     }
 }
 
-impl<P: Pump + 'static> Stream for AbortableBody<P> {
+impl<P: ChunkSource + 'static> Stream for AbortableBody<P> {
     type Item = io::Result<Bytes>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Self { pump, way, .. } = &mut *self;
-        if let Way::Own(connection, socket, framing) = way {
-            let (head_is_out, connection) = (connection.flushed(), connection.clone());
-            let writer = SocketWriter::new(pump.clone(), connection, socket.clone(), *framing);
-            *way = Way::Writing(AbortOnDrop(actix_web::rt::spawn(async move {
-                match head_is_out.await {
+        let Self { source, mode, .. } = &mut *self;
+        if let WriteMode::DirectPending(connection, socket, framing) = mode {
+            let (head_flushed, connection) = (connection.flushed(), connection.clone());
+            let writer = SocketWriter::new(source.clone(), connection, socket.clone(), *framing);
+            *mode = WriteMode::Direct(AbortOnDrop(actix_web::rt::spawn(async move {
+                match head_flushed.await {
                     Ok(()) => writer.await,
                     // The connection has ended, and this task is about to.
                     Err(_) => Ok(()),
                 }
             })));
         }
-        match way {
-            Way::Writing(writing) => match ready!(writing.0.poll_unpin(context)) {
+        match mode {
+            WriteMode::Direct(task) => match ready!(task.0.poll_unpin(context)) {
                 Ok(Ok(())) => Poll::Ready(None),
                 Ok(Err(error)) => Poll::Ready(Some(Err(error))),
                 Err(failure) => Poll::Ready(Some(Err(io::Error::other(failure)))),
             },
-            Way::Dispatcher(socket) => {
-                socket.note_taken();
-                pump.poll_chunk(context)
+            WriteMode::Dispatcher(socket) => {
+                socket.record_write();
+                source.poll_chunk(context)
             }
-            Way::InTurn(connection, socket, unsent) => {
-                if let Some(sent) = unsent {
+            WriteMode::Lockstep(connection, socket, pending_flush) => {
+                if let Some(flushed) = pending_flush {
                     // It fails when the connection has ended, and this body is about to.
-                    let _ = ready!(sent.poll_unpin(context));
-                    *unsent = None;
-                    socket.note_taken();
+                    let _ = ready!(flushed.poll_unpin(context));
+                    *pending_flush = None;
+                    socket.record_write();
                 }
-                let chunk = ready!(pump.poll_chunk(context));
-                *unsent = Some(connection.flushed());
+                let chunk = ready!(source.poll_chunk(context));
+                *pending_flush = Some(connection.flushed());
                 Poll::Ready(chunk)
             }
-            Way::Own(..) => unreachable!("it writes from the first poll on"),
+            WriteMode::DirectPending(..) => unreachable!("it writes from the first poll on"),
         }
     }
 }

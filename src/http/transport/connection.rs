@@ -16,16 +16,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
 /// Requests that may be open over one connection.
-const REQUESTS_MAX: usize = 1_000;
+const MAX_OPEN_REQUESTS: usize = 1_000;
 
 /// Times 16 kB that are taken off a connection when it is ended: more than its buffers hold.
-const UNREAD_MAX: usize = 1_024;
+const MAX_DRAIN_READS: usize = 1_024;
 
 /// A connection, and how many streams go over it: several in HTTP/2.
 #[derive(Clone)]
-pub struct Connection(Rc<Shared>);
+pub struct Connection(Rc<ConnectionInner>);
 
-struct Shared {
+struct ConnectionInner {
     socket: TcpStream,
     is_encrypted: bool,
     streams: Cell<usize>,
@@ -35,13 +35,13 @@ struct Shared {
 }
 
 /// The dispatcher's end of a connection.
-pub struct Wire(Rc<Shared>);
+pub struct ConnectionIo(Rc<ConnectionInner>);
 
 /// A request that has not all of its answer yet.
-pub struct OpenRequest(Connection);
+pub struct RequestGuard(Connection);
 
 /// One stream's share in a connection, for as long as it is served.
-pub struct ConnectionShare(Connection);
+pub struct StreamGuard(Connection);
 
 impl Connection {
     /// The socket. Only one may write to it at a time: see [`flushed`](Self::flushed). Nobody but the dispatcher may
@@ -57,33 +57,33 @@ impl Connection {
     /// Resolves when the system has taken all that the dispatcher had to write. It writes nothing more until
     /// the body that it polls has given it something.
     pub fn flushed(&self) -> oneshot::Receiver<()> {
-        let (told, flushed) = oneshot::channel();
-        self.0.flushed.set(Some(told));
+        let (sender, flushed) = oneshot::channel();
+        self.0.flushed.set(Some(sender));
         flushed
     }
 
     /// Counts one more request until it is dropped. A client that has too many open is cut off: HTTP/2 would let it have
     /// any number.
-    pub fn open_request(&self) -> OpenRequest {
+    pub fn track_request(&self) -> RequestGuard {
         self.0.requests.set(self.0.requests.get() + 1);
-        if self.0.requests.get() > REQUESTS_MAX {
+        if self.0.requests.get() > MAX_OPEN_REQUESTS {
             self.shut_down();
         }
-        OpenRequest(self.clone())
+        RequestGuard(self.clone())
     }
 
     /// Counts one more stream until its share is dropped.
-    pub fn share(&self) -> ConnectionShare {
+    pub fn track_stream(&self) -> StreamGuard {
         self.0.streams.set(self.0.streams.get() + 1);
-        ConnectionShare(self.clone())
+        StreamGuard(self.clone())
     }
 
     /// Ends the connection in both directions; what is still queued is lost.
     pub fn shut_down(&self) {
         // A peer that waits for room goes on, and learns that nobody reads any more.
         let mut unread = [0; 1 << 14];
-        let mut take = || recv(&self.0.socket, &mut unread[..], RecvFlags::DONTWAIT);
-        let _ = (0..UNREAD_MAX).find(|_| !take().is_ok_and(|(taken, _)| taken > 0));
+        let mut read = || recv(&self.0.socket, &mut unread[..], RecvFlags::DONTWAIT);
+        let _ = (0..MAX_DRAIN_READS).find(|_| !read().is_ok_and(|(len, _)| len > 0));
         // It fails only when the peer has ended the connection first, which is what we want.
         let _ = shutdown(&self.0.socket, Shutdown::Both);
     }
@@ -97,7 +97,7 @@ impl Connection {
     }
 }
 
-impl ConnectionShare {
+impl StreamGuard {
     /// Takes nothing more from the client, which ends the connection as soon as what is queued is out.
     pub fn stop_reading(&self) {
         // It fails only when the peer has ended the connection first.
@@ -108,7 +108,7 @@ impl ConnectionShare {
 /// An answer whose request is open until all of it is out.
 pub struct CountedBody {
     pub body: BoxBody,
-    pub _request: Option<OpenRequest>,
+    pub _request: Option<RequestGuard>,
 }
 
 impl MessageBody for CountedBody {
@@ -126,33 +126,33 @@ impl MessageBody for CountedBody {
     }
 }
 
-impl Drop for OpenRequest {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         let requests = &self.0.0.requests;
         requests.set(requests.get() - 1);
     }
 }
 
-impl Drop for ConnectionShare {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
         let streams = &self.0.0.streams;
         streams.set(streams.get() - 1);
     }
 }
 
-impl Wire {
+impl ConnectionIo {
     pub fn new(socket: TcpStream) -> Self {
-        Self::with(socket, false)
+        Self::with_encryption(socket, false)
     }
 
     /// One that carries TLS.
     pub fn encrypted(socket: TcpStream) -> Self {
-        Self::with(socket, true)
+        Self::with_encryption(socket, true)
     }
 
-    fn with(socket: TcpStream, is_encrypted: bool) -> Self {
+    fn with_encryption(socket: TcpStream, is_encrypted: bool) -> Self {
         let (streams, requests, flushed) = Default::default();
-        Self(Rc::new(Shared { socket, is_encrypted, streams, requests, flushed }))
+        Self(Rc::new(ConnectionInner { socket, is_encrypted, streams, requests, flushed }))
     }
 
     pub fn connection(&self) -> Connection {
@@ -160,7 +160,7 @@ impl Wire {
     }
 
     /// Calls `write` as soon as the socket takes something.
-    fn poll_writing(
+    fn poll_write_with(
         &self,
         context: &mut Context<'_>,
         write: impl Fn(&TcpStream) -> io::Result<usize>,
@@ -175,7 +175,7 @@ impl Wire {
     }
 }
 
-impl AsyncRead for Wire {
+impl AsyncRead for ConnectionIo {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -191,13 +191,13 @@ impl AsyncRead for Wire {
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for ConnectionIo {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll_writing(context, |socket| socket.try_write(bytes))
+        self.poll_write_with(context, |socket| socket.try_write(bytes))
     }
 
     fn poll_write_vectored(
@@ -205,7 +205,7 @@ impl AsyncWrite for Wire {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.poll_writing(context, |socket| socket.try_write_vectored(slices))
+        self.poll_write_with(context, |socket| socket.try_write_vectored(slices))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -235,19 +235,19 @@ mod tests {
     use super::*;
 
     #[actix_web::test]
-    async fn a_peer_that_waits_for_room_learns_that_nobody_reads() {
+    async fn shutdown_fails_a_blocked_peer_write() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = Client::connect(listener.local_addr().unwrap()).unwrap();
         client.set_nonblocking(true).unwrap();
-        let wire = Wire::new(listener.accept().await.unwrap().0);
+        let io = ConnectionIo::new(listener.accept().await.unwrap().0);
         let mut send = || client.write(&[0; 1 << 16]).map_err(|error| error.kind());
         // Until the buffers of both ends are full.
-        let mut refused = 0;
-        while refused < 10_000 {
-            refused = if send().is_ok() { 0 } else { refused + 1 };
+        let mut failures = 0;
+        while failures < 10_000 {
+            failures = if send().is_ok() { 0 } else { failures + 1 };
         }
-        wire.connection().shut_down();
-        let is_going_on = |sent| matches!(sent, Ok(_) | Err(ErrorKind::WouldBlock));
-        while is_going_on(send()) {}
+        io.connection().shut_down();
+        let is_open = |sent| matches!(sent, Ok(_) | Err(ErrorKind::WouldBlock));
+        while is_open(send()) {}
     }
 }

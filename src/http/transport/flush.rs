@@ -11,21 +11,21 @@ pub struct FlushTimer {
     clock: Clock,
     interval: Duration,
     /// `None` before the first chunk, which is never held back.
-    running: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl FlushTimer {
     pub fn new(clock: &Clock, interval: Duration) -> Self {
-        Self { clock: clock.clone(), interval, running: None }
+        Self { clock: clock.clone(), interval, timer: None }
     }
 
     /// A chunk is written: the next waits.
     pub fn restart(&mut self) {
-        self.running = Some(Box::pin(self.clock.sleep(self.interval)));
+        self.timer = Some(Box::pin(self.clock.sleep(self.interval)));
     }
 
     /// Whether what is gathered must wait for the interval to pass.
-    pub fn holds_back(&mut self, context: &mut Context<'_>) -> bool {
-        self.running.as_mut().is_some_and(|timer| timer.as_mut().poll(context).is_pending())
+    pub fn is_pending(&mut self, context: &mut Context<'_>) -> bool {
+        self.timer.as_mut().is_some_and(|timer| timer.as_mut().poll(context).is_pending())
     }
 }

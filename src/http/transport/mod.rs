@@ -1,10 +1,10 @@
 //! Sockets, TLS, and the response bodies that are written to them.
 
 pub(super) mod abortable_body;
+pub(super) mod acceptor;
+pub(super) mod chunk_source;
 pub(super) mod connection;
 pub(super) mod flush;
-pub(super) mod port;
-pub(super) mod pump;
 pub(super) mod socket_writer;
 pub(super) mod text_body;
 pub mod tls;

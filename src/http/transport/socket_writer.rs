@@ -8,16 +8,16 @@ use std::task::{Context, Poll, ready};
 
 use actix_web::web::{Buf, Bytes};
 
+use crate::http::transport::chunk_source::{ChunkSource, SHARED_CHUNK_DISCOUNT, YIELD_AFTER_BYTES};
 use crate::http::transport::connection::Connection;
-use crate::http::transport::pump::{BYTES_IN_A_ROW, Pump, SHARED_RATIO};
 use crate::stream::frame_channel::ClientSocket;
 
 /// Up to this size chunks are copied together, which costs less than to have the system gather them.
-const COPIED_BYTES_MAX: usize = 4 << 10;
+const MAX_COALESCED_BYTES: usize = 4 << 10;
 /// What a pump has ready is written in one go up to here.
-const GATHERED_BYTES_MAX: usize = SHARED_RATIO * BYTES_IN_A_ROW;
+const MAX_WRITE_BYTES: usize = SHARED_CHUNK_DISCOUNT * YIELD_AFTER_BYTES;
 /// Pieces that the system gathers at a time.
-const SLICES_MAX: usize = 64;
+const MAX_IO_SLICES: usize = 64;
 
 /// How a response body stands in its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Framing {
 /// # Errors
 /// The pump has failed.
 pub struct SocketWriter<P> {
-    pump: P,
+    source: P,
     connection: Connection,
     /// Is told of all that the client takes: a slow one is not a stalled one.
     client: ClientSocket,
@@ -43,17 +43,17 @@ pub struct SocketWriter<P> {
     has_ended: bool,
 }
 
-impl<P: Pump> SocketWriter<P> {
+impl<P: ChunkSource> SocketWriter<P> {
     /// The dispatcher must have written all that comes before.
-    pub fn new(pump: P, connection: Connection, client: ClientSocket, framing: Framing) -> Self {
-        Self { pump, connection, client, framing, unsent: VecDeque::new(), has_ended: false }
+    pub fn new(source: P, connection: Connection, client: ClientSocket, framing: Framing) -> Self {
+        Self { source, connection, client, framing, unsent: VecDeque::new(), has_ended: false }
     }
 
     /// Takes what the pump has ready; tells whether it will wake this task when there is more.
-    fn gather(&mut self, context: &mut Context<'_>) -> io::Result<(Vec<Bytes>, bool)> {
+    fn collect_chunks(&mut self, context: &mut Context<'_>) -> io::Result<(Vec<Bytes>, bool)> {
         let (mut chunks, mut bytes) = (vec![], 0);
-        while bytes < GATHERED_BYTES_MAX {
-            match self.pump.poll_chunk(context) {
+        while bytes < MAX_WRITE_BYTES {
+            match self.source.poll_chunk(context) {
                 Poll::Ready(Some(chunk)) => chunks.push(chunk?),
                 Poll::Ready(None) => {
                     self.has_ended = true;
@@ -73,28 +73,28 @@ impl<P: Pump> SocketWriter<P> {
         if bytes == 0 {
             return Ok(());
         }
-        let mut text = Vec::with_capacity(bytes.min(COPIED_BYTES_MAX) + 16);
+        let mut buffer = Vec::with_capacity(bytes.min(MAX_COALESCED_BYTES) + 16);
         if let Framing::Chunked = self.framing {
-            write!(text, "{bytes:x}\r\n")?;
+            write!(buffer, "{bytes:x}\r\n")?;
         }
         let end = match self.framing {
             Framing::Chunked => &b"\r\n"[..],
             Framing::Raw => b"",
         };
-        if bytes > COPIED_BYTES_MAX {
-            self.unsent.push_back(text.into());
+        if bytes > MAX_COALESCED_BYTES {
+            self.unsent.push_back(buffer.into());
             self.unsent.extend(chunks);
             self.unsent.push_back(Bytes::from_static(end));
             return Ok(());
         }
-        chunks.iter().for_each(|chunk| text.extend_from_slice(chunk));
-        text.extend_from_slice(end);
-        let taken = match self.connection.socket().try_write(&text) {
+        chunks.iter().for_each(|chunk| buffer.extend_from_slice(chunk));
+        buffer.extend_from_slice(end);
+        let written = match self.connection.socket().try_write(&buffer) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
-            taken => taken?,
+            written => written?,
         };
-        if taken < text.len() {
-            self.unsent.push_back(Bytes::from(text).split_off(taken));
+        if written < buffer.len() {
+            self.unsent.push_back(Bytes::from(buffer).split_off(written));
         }
         Ok(())
     }
@@ -103,13 +103,13 @@ impl<P: Pump> SocketWriter<P> {
         let socket = self.connection.socket();
         while !self.unsent.is_empty() {
             ready!(socket.poll_write_ready(context))?;
-            let pieces = self.unsent.iter().take(SLICES_MAX);
-            let slices: Vec<IoSlice<'_>> = pieces.map(|piece| IoSlice::new(piece)).collect();
+            let buffers = self.unsent.iter().take(MAX_IO_SLICES);
+            let slices: Vec<IoSlice<'_>> = buffers.map(|buffer| IoSlice::new(buffer)).collect();
             match socket.try_write_vectored(&slices) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                taken => {
-                    advance(&mut self.unsent, taken?);
-                    self.client.note_taken();
+                written => {
+                    advance(&mut self.unsent, written?);
+                    self.client.record_write();
                 }
             }
         }
@@ -118,18 +118,18 @@ impl<P: Pump> SocketWriter<P> {
 }
 
 /// Lets go of the first `bytes` of these pieces.
-fn advance(pieces: &mut VecDeque<Bytes>, mut bytes: usize) {
-    while let Some(first) = pieces.front_mut() {
+fn advance(buffers: &mut VecDeque<Bytes>, mut bytes: usize) {
+    while let Some(first) = buffers.front_mut() {
         if bytes < first.len() {
             first.advance(bytes);
             return;
         }
         bytes -= first.len();
-        pieces.pop_front();
+        buffers.pop_front();
     }
 }
 
-impl<P: Pump + Unpin> Future for SocketWriter<P> {
+impl<P: ChunkSource + Unpin> Future for SocketWriter<P> {
     type Output = io::Result<()>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -145,7 +145,7 @@ impl<P: Pump + Unpin> Future for SocketWriter<P> {
                 // There is nothing more, or it is the turn of others.
                 return Poll::Pending;
             }
-            let (chunks, wakes) = self.gather(context)?;
+            let (chunks, wakes) = self.collect_chunks(context)?;
             if self.write(chunks).is_err() {
                 break;
             }
@@ -166,46 +166,47 @@ mod tests {
     use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
-    use crate::http::transport::connection::Wire;
+    use crate::http::transport::connection::ConnectionIo;
     use crate::stream::frame_channel::frame_channel;
 
     /// Gives chunks of these sizes, each filled with its number, and pauses after each.
-    struct Parts {
+    struct TestChunks {
         sizes: Vec<usize>,
-        given: usize,
-        pauses: bool,
+        next_index: usize,
+        is_paused: bool,
     }
 
-    impl Pump for Parts {
+    impl ChunkSource for TestChunks {
         fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
-            self.pauses = !self.pauses;
-            if self.pauses {
+            self.is_paused = !self.is_paused;
+            if self.is_paused {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            let chunk = self.sizes.get(self.given).map(|size| vec![self.given as u8; *size]);
-            self.given += 1;
+            let chunk =
+                self.sizes.get(self.next_index).map(|size| vec![self.next_index as u8; *size]);
+            self.next_index += 1;
             Poll::Ready(chunk.map(|chunk| Ok(chunk.into())))
         }
     }
 
     /// What a chunked body carries, without its last chunk.
-    fn unchunked(mut body: &[u8]) -> Vec<u8> {
-        let mut carried = vec![];
+    fn decode_chunked(mut body: &[u8]) -> Vec<u8> {
+        let mut payload = vec![];
         while !body.is_empty() {
             let line = body.windows(2).position(|end| end == b"\r\n").unwrap();
             let size = std::str::from_utf8(&body[..line]).unwrap();
             let size = usize::from_str_radix(size, 16).unwrap();
             assert!(size > 0, "the body ends early");
             let (chunk, rest) = body[line + 2..].split_at(size);
-            carried.extend_from_slice(chunk);
+            payload.extend_from_slice(chunk);
             body = rest.strip_prefix(b"\r\n").unwrap();
         }
-        carried
+        payload
     }
 
     /// A client and the server's end of its connection, with hardly any room between them.
-    async fn connected() -> (TcpStream, TcpStream) {
+    async fn socket_pair() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpSocket::new_v4().unwrap();
         // Shrinking the buffer after the handshake would make the kernel drop and retransmit segments.
@@ -218,20 +219,20 @@ mod tests {
     }
 
     #[actix_web::test]
-    async fn a_client_that_is_in_the_midst_of_a_long_write_has_taken_something() {
-        let (mut client, socket) = connected().await;
-        let clients = ClientSocket::default();
-        let (sender, _receiver) = frame_channel(&clients);
-        let watch = sender.watch();
-        let part = Parts { sizes: vec![1 << 20], given: 0, pauses: false };
-        let connection = Wire::new(socket).connection();
-        let writer = SocketWriter::new(part, connection, clients, Framing::Raw);
+    async fn partial_write_counts_as_progress() {
+        let (mut client, socket) = socket_pair().await;
+        let client_socket = ClientSocket::default();
+        let (sender, _receiver) = frame_channel(&client_socket);
+        let watch = sender.monitor();
+        let source = TestChunks { sizes: vec![1 << 20], next_index: 0, is_paused: false };
+        let connection = ConnectionIo::new(socket).connection();
+        let writer = SocketWriter::new(source, connection, client_socket, Framing::Raw);
         let reading = async {
             let (mut half, mut rest) = (vec![0; 1 << 19], vec![]);
             client.read_exact(&mut half[..1 << 18]).await.unwrap();
-            let early = watch.taken();
+            let early = watch.write_count();
             client.read_exact(&mut half[1 << 18..]).await.unwrap();
-            let later = watch.taken();
+            let later = watch.write_count();
             client.read_to_end(&mut rest).await.unwrap();
             (early, later)
         };
@@ -241,25 +242,26 @@ mod tests {
     }
 
     #[actix_web::test]
-    async fn what_a_socket_has_no_room_for_comes_later_and_in_order() {
+    async fn chunks_arrive_in_order_under_backpressure() {
         let sizes = vec![1, 0, 3_000, 4_096, 4_097, 200_000, 5, 3_999, 70_000, 1_000, 1_000, 2];
-        let parts = sizes.iter().enumerate();
-        let expected: Vec<u8> = parts.flat_map(|(at, size)| vec![at as u8; *size]).collect();
+        let chunks = sizes.iter().enumerate();
+        let expected: Vec<u8> = chunks.flat_map(|(index, size)| vec![index as u8; *size]).collect();
         for framing in [Framing::Raw, Framing::Chunked] {
-            let (mut client, socket) = connected().await;
-            let parts = Parts { sizes: sizes.clone(), given: 0, pauses: false };
+            let (mut client, socket) = socket_pair().await;
+            let chunks = TestChunks { sizes: sizes.clone(), next_index: 0, is_paused: false };
             let writer = SocketWriter::new(
-                parts,
-                Wire::new(socket).connection(),
+                chunks,
+                ConnectionIo::new(socket).connection(),
                 ClientSocket::default(),
                 framing,
             );
-            let mut taken = vec![];
-            let (written, read) = join(writer, client.read_to_end(&mut taken)).await;
+            let mut received = vec![];
+            let (written, read) = join(writer, client.read_to_end(&mut received)).await;
             written.unwrap();
             read.unwrap();
-            let carried = if framing == Framing::Raw { taken } else { unchunked(&taken) };
-            assert!(carried == expected, "{framing:?}: {} bytes", carried.len());
+            let payload =
+                if framing == Framing::Raw { received } else { decode_chunked(&received) };
+            assert!(payload == expected, "{framing:?}: {} bytes", payload.len());
         }
     }
 }

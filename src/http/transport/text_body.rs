@@ -6,11 +6,13 @@ use actix_web::body::SizedStream;
 use actix_web::web::Bytes;
 use futures_util::{Stream, stream};
 
-const PIECE_BYTES: usize = 16 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 
 /// A body of which no more is copied for a client than it takes. Thousands of clients that take nothing then cost little
 /// memory.
-pub fn in_pieces(text: &'static str) -> SizedStream<impl Stream<Item = Result<Bytes, Infallible>>> {
-    let pieces = text.as_bytes().chunks(PIECE_BYTES).map(|piece| Ok(Bytes::from_static(piece)));
-    SizedStream::new(text.len() as u64, stream::iter(pieces))
+pub fn static_text_body(
+    text: &'static str,
+) -> SizedStream<impl Stream<Item = Result<Bytes, Infallible>>> {
+    let chunks = text.as_bytes().chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::from_static(chunk)));
+    SizedStream::new(text.len() as u64, stream::iter(chunks))
 }

@@ -18,60 +18,60 @@ use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use crate::http::transport::connection::Wire;
+use crate::http::transport::connection::ConnectionIo;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
 use crate::runtime::file_version::FileVersion;
 
 /// What HTTP is spoken over: plain on the left, encrypted on the right.
-pub type Transport = Either<Wire, Box<TlsStream<Wire>>>;
+pub type Transport = Either<ConnectionIo, Box<TlsStream<ConnectionIo>>>;
 
 /// The first byte of every client that speaks TLS (RFC 8446 §5.1).
-pub const HANDSHAKE: u8 = 22;
+pub const TLS_HANDSHAKE_BYTE: u8 = 22;
 
 /// A certificate and its key, as their files stand.
 #[derive(Debug)]
-pub struct Tls {
+pub struct TlsAcceptor {
     certificate: PathBuf,
     key: PathBuf,
     clock: Clock,
-    held: Mutex<Held>,
+    state: Mutex<ReloadState>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct ReloadState {
     /// With the last certificate that could be used.
     config: Arc<ServerConfig>,
     /// That certificate itself.
-    first: CertificateDer<'static>,
+    leaf: CertificateDer<'static>,
     /// The files as they were read last; `None` where they have to be read again.
-    read: Option<[FileVersion; 2]>,
+    file_versions: Option<[FileVersion; 2]>,
     /// Why what was read last is not used.
-    fault: Option<TlsFault>,
+    last_error: Option<TlsError>,
 }
 
 /// Why a certificate cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum TlsFault {
+pub enum TlsError {
     #[error("expected {expected} at {}: {found}", file.display())]
     Unreadable { file: PathBuf, found: String, expected: &'static str },
     #[error("the key in {} does not fit the first certificate in {}: {found}", key.display(), certificate.display())]
-    Unfit { certificate: PathBuf, key: PathBuf, found: String },
+    KeyMismatch { certificate: PathBuf, key: PathBuf, found: String },
 }
 
-impl Tls {
+impl TlsAcceptor {
     /// Reads both files, which are PEM: the certificate with those that vouch for it behind it, and its private key.
     ///
     /// # Errors
     /// One of them cannot be read, or they do not fit together.
-    pub fn read(certificate: &Path, key: &Path) -> Result<Self, TlsFault> {
-        let (config, first) = load(certificate, key)?;
-        let held = Held { config, first, read: None, fault: None };
+    pub fn from_pem_files(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
+        let (config, leaf) = load(certificate, key)?;
+        let state = ReloadState { config, leaf, file_versions: None, last_error: None };
         Ok(Self {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
             clock: Clock::system(),
-            held: Mutex::new(held),
+            state: Mutex::new(state),
         })
     }
 
@@ -79,8 +79,11 @@ impl Tls {
     ///
     /// # Errors
     /// The two do not agree, or the client has gone.
-    pub async fn accept(&self, begun: StartHandshake<Wire>) -> io::Result<(Transport, Protocol)> {
-        let encrypted = begun.into_stream(self.config()).await?;
+    pub async fn accept(
+        &self,
+        handshake: StartHandshake<ConnectionIo>,
+    ) -> io::Result<(Transport, Protocol)> {
+        let encrypted = handshake.into_stream(self.config()).await?;
         let protocol = match encrypted.get_ref().1.alpn_protocol() {
             Some(b"h2") => Protocol::Http2,
             _ => Protocol::Http1,
@@ -91,30 +94,30 @@ impl Tls {
     /// What a handshake that begins now goes by.
     fn config(&self) -> Arc<ServerConfig> {
         // Nothing that could panic leaves it half changed.
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        let version = |file: &Path| FileVersion::of(file, &self.clock);
-        let found = version(&self.certificate).zip(version(&self.key));
-        let found = found.map(<[FileVersion; 2]>::from);
-        if found.is_none() || held.read != found {
-            held.read = found;
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let version = |file: &Path| FileVersion::read(file, &self.clock);
+        let versions = version(&self.certificate).zip(version(&self.key));
+        let versions = versions.map(<[FileVersion; 2]>::from);
+        if versions.is_none() || state.file_versions != versions {
+            state.file_versions = versions;
             match load(&self.certificate, &self.key) {
-                Ok((config, first)) => {
-                    if first != held.first {
+                Ok((config, leaf)) => {
+                    if leaf != state.leaf {
                         tracing::info!(
                             "{} has changed, and is used from now on",
                             self.certificate.display()
                         );
                     }
-                    *held = Held { config, first, fault: None, ..*held };
+                    *state = ReloadState { config, leaf, last_error: None, ..*state };
                 }
-                Err(fault) if held.fault.as_ref() == Some(&fault) => {}
-                Err(fault) => {
-                    tracing::warn!("the certificate from before stays in use: {fault}");
-                    held.fault = Some(fault);
+                Err(error) if state.last_error.as_ref() == Some(&error) => {}
+                Err(error) => {
+                    tracing::warn!("the certificate from before stays in use: {error}");
+                    state.last_error = Some(error);
                 }
             }
         }
-        Arc::clone(&held.config)
+        Arc::clone(&state.config)
     }
 }
 
@@ -122,35 +125,35 @@ impl Tls {
 fn load(
     certificate: &Path,
     key: &Path,
-) -> Result<(Arc<ServerConfig>, CertificateDer<'static>), TlsFault> {
-    let chain = read(certificate, "a certificate in PEM", |text| {
+) -> Result<(Arc<ServerConfig>, CertificateDer<'static>), TlsError> {
+    let chain = read_pem(certificate, "a certificate in PEM", |text| {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(text).collect::<Result<_, _>>()?;
         if chain.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(chain) }
     })?;
-    let first = chain[0].clone();
-    let private =
-        read(key, "a private key in PEM that is not encrypted", PrivateKeyDer::from_pem_slice)?;
+    let leaf = chain[0].clone();
+    let private_key =
+        read_pem(key, "a private key in PEM that is not encrypted", PrivateKeyDer::from_pem_slice)?;
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring has what TLS 1.2 and 1.3 need")
         .with_no_client_auth()
-        .with_single_cert(chain, private)
-        .map_err(|fault| TlsFault::Unfit {
+        .with_single_cert(chain, private_key)
+        .map_err(|error| TlsError::KeyMismatch {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
-            found: fault.to_string(),
+            found: error.to_string(),
         })?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok((Arc::new(config), first))
+    Ok((Arc::new(config), leaf))
 }
 
-fn read<T>(
+fn read_pem<T>(
     file: &Path,
     expected: &'static str,
     parse: impl FnOnce(&[u8]) -> Result<T, pem::Error>,
-) -> Result<T, TlsFault> {
+) -> Result<T, TlsError> {
     let unreadable =
-        |found: String| TlsFault::Unreadable { file: file.to_owned(), found, expected };
+        |found: String| TlsError::Unreadable { file: file.to_owned(), found, expected };
     // A pipe could not be read a second time, and would hold all connections up.
     if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         return Err(unreadable("it is no regular file".to_owned()));
@@ -163,10 +166,10 @@ fn read<T>(
 }
 
 /// Tells a client that speaks plain HTTP to use TLS.
-pub async fn refuse_plain(mut socket: TcpStream) -> io::Result<()> {
+pub async fn reject_plaintext(mut socket: TcpStream) -> io::Result<()> {
     let mut problem =
         Problem::new(ProblemKind::HttpsRequired, "the request came without encryption")
-            .with_way_out("begin the address with https:// instead of http://")
+            .with_hint("begin the address with https:// instead of http://")
             .to_json();
     problem.push(b'\n');
     let head = format!(

@@ -1,9 +1,9 @@
 //! `GET /ws/solver`, and an upgrade of `/api/v1/solve-stream`: one socket for any number of sessions and
 //! requests. Owns how a socket is opened; reading is `conversation`'s, writing `outbound`'s.
 
-mod conversation;
 mod inbound;
 mod outbound;
+mod reader;
 mod subscriptions;
 
 use std::cell::RefCell;
@@ -21,24 +21,24 @@ use crate::http::access::{Access, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
-use crate::http::request::address::query_pairs;
+use crate::http::request::params::query_pairs;
 use crate::http::transport::abortable_body::AbortableBody;
 use crate::http::transport::connection::Connection;
 use crate::http::transport::flush::FlushTimer;
 use crate::http::transport::socket_writer::Framing;
-use crate::http::websocket::conversation::{Conversation, Line};
-use crate::http::websocket::outbound::{Outbound, Urgent};
+use crate::http::websocket::outbound::{ControlFrames, MessageEncoder};
+use crate::http::websocket::reader::{SocketContext, SocketReader};
 use crate::http::websocket::subscriptions::Subscriptions;
 use crate::protocol::frame::Frame;
-use crate::protocol::json::{Fault, Faults};
+use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{Options, SocketRequest};
-use crate::protocol::socket::SocketAnswer;
+use crate::protocol::socket::SocketResponse;
 use crate::stream::frame_channel::ClientSocket;
 
 /// Answers that wait to be taken by a socket.
-const ANSWERS_WAITING_MAX: usize = 16;
+const MAX_QUEUED_REPLIES: usize = 16;
 
 pub const OPEN_SOCKET: Endpoint = Endpoint {
     method: Method::GET,
@@ -65,7 +65,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
     let components = &mut *operation.components;
     let messages = json!({
         "received": components.request::<SocketRequest>(),
-        "sent": [components.response::<Frame>(), components.response::<SocketAnswer>()],
+        "sent": [components.response::<Frame>(), components.response::<SocketResponse>()],
     });
     operation
         .description(
@@ -83,11 +83,11 @@ async fn open(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let flush_interval = flush_interval_of(&request)?;
+    let flush_interval = flush_interval_param(&request)?;
     let mut response = handshake(&request).map_err(|error| {
         let detail = format!("this address speaks the WebSocket protocol: {error}");
         Problem::new(ProblemKind::UpgradeRequired, detail)
-            .with_way_out(
+            .with_hint(
                 "connect with a WebSocket client (RFC 6455) over HTTP/1.1, or send a system with POST to \
                  /api/v1/solve-stream",
             )
@@ -97,23 +97,23 @@ async fn open(
         return Err(Problem::new(ProblemKind::Draining, detail).into());
     }
     let connection = request.conn_data::<Connection>();
-    let (outgoing, control) = mpsc::channel(ANSWERS_WAITING_MAX);
-    let (socket, urgent) = (ClientSocket::default(), Rc::<Urgent>::default());
+    let (outgoing, receiver) = mpsc::channel(MAX_QUEUED_REPLIES);
+    let (socket, control_frames) = (ClientSocket::default(), Rc::<ControlFrames>::default());
     let flush = flush_interval.map(|interval| FlushTimer::new(&access.clock, interval));
-    let place = access.enter()?;
-    let line = Rc::new(Line {
-        shared: access.shared.clone(),
+    let permit = access.acquire_stream_permit()?;
+    let ctx = Rc::new(SocketContext {
+        state: access.state.clone(),
         access: RefCell::new(access),
         socket: socket.clone(),
-        urgent: Rc::clone(&urgent),
+        control_frames: Rc::clone(&control_frames),
         subscriptions: Subscriptions::default(),
         outgoing,
         connection: connection.cloned(),
     });
-    let reader = actix_web::rt::spawn(Conversation::new(line, payload, place).hold());
-    let share = connection.map(Connection::share);
-    let pump = Outbound::new(control, reader, urgent, flush, share);
-    let body = BodyStream::new(AbortableBody::new(pump, socket, &request, Framing::Raw));
+    let reader = actix_web::rt::spawn(SocketReader::new(ctx, payload, permit).run());
+    let stream_guard = connection.map(Connection::track_stream);
+    let source = MessageEncoder::new(receiver, reader, control_frames, flush, stream_guard);
+    let body = BodyStream::new(AbortableBody::new(source, socket, &request, Framing::Raw));
     let response = response.message_body(body).map_err(|error| {
         Problem::new(ProblemKind::Internal, format!("the socket could not be opened: {error}"))
     })?;
@@ -121,15 +121,15 @@ async fn open(
 }
 
 /// The one parameter that the address may have.
-fn flush_interval_of(request: &HttpRequest) -> Result<Option<std::time::Duration>, Problem> {
+fn flush_interval_param(request: &HttpRequest) -> Result<Option<std::time::Duration>, Problem> {
     let pairs = query_pairs(request);
-    let mut faults = Faults::default();
+    let mut errors = FieldErrors::default();
     for (name, _) in pairs.iter().filter(|(name, _)| name != "flush_interval_ms") {
-        faults.push(Fault::of_unknown_parameter(name, "`flush_interval_ms`"));
+        errors.push(FieldError::unknown_parameter(name, "`flush_interval_ms`"));
     }
-    if !faults.is_empty() {
-        return Err(Problem::of_faults(ProblemKind::InvalidQuery, &faults));
+    if !errors.is_empty() {
+        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors));
     }
-    let options = RequestOptions::of_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?;
+    let options = RequestOptions::from_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?;
     Ok(options.stream.flush_interval)
 }

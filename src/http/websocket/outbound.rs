@@ -15,43 +15,43 @@ use futures_util::task::AtomicWaker;
 use tokio::sync::mpsc;
 
 use crate::http::transport::abortable_body::AbortOnDrop;
-use crate::http::transport::connection::ConnectionShare;
-use crate::http::transport::flush::FlushTimer;
-use crate::http::transport::pump::{
-    BYTES_IN_A_ROW, CHUNK_BYTES, Pump, SHARED_RATIO, WHOLE_BYTES_MIN,
+use crate::http::transport::chunk_source::{
+    CHUNK_BYTES, ChunkSource, MIN_SHARED_CHUNK_BYTES, SHARED_CHUNK_DISCOUNT, YIELD_AFTER_BYTES,
 };
-use crate::http::websocket::subscriptions::{Batch, Feed, Feeds};
+use crate::http::transport::connection::StreamGuard;
+use crate::http::transport::flush::FlushTimer;
+use crate::http::websocket::subscriptions::{Batch, SubscriptionStream, SubscriptionStreams};
 use crate::protocol::frame::Frame;
-use crate::protocol::frame_text::FrameText;
+use crate::protocol::frame_encoder::FrameEncoder;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::socket::{Asked, Reply};
+use crate::protocol::socket::{Reply, RequestEnvelope};
 use crate::protocol::stream_format::StreamFormat;
 
 /// Batches that are still sent of each session when the socket is to be closed: as many as hold a full queue and
 /// what a history of the usual length had for who came back.
-const LAST_BATCHES: usize = 8;
+const MAX_BATCHES_ON_CLOSE: usize = 8;
 
 /// Longest reason in a close frame (RFC 6455 §5.5).
-const REASON_BYTES_MAX: usize = 123;
+const MAX_CLOSE_REASON_BYTES: usize = 123;
 
 /// Something to be sent, in its turn.
 #[derive(Debug)]
 pub enum Outgoing {
     Message(Vec<u8>),
-    Feed(Feed),
+    Subscription(SubscriptionStream),
     /// The last thing that is sent.
     Close(Option<CloseReason>),
 }
 
 /// What goes out between the fragments of a long message: control frames that do not wait.
 #[derive(Debug, Default)]
-pub struct Urgent {
+pub struct ControlFrames {
     pong: RefCell<Option<Bytes>>,
     ping: Cell<bool>,
     waker: AtomicWaker,
 }
 
-impl Urgent {
+impl ControlFrames {
     /// Answers a ping; of several only the last is answered (RFC 6455 §5.5.3).
     pub fn pong(&self, payload: Bytes) {
         *self.pong.borrow_mut() = Some(payload);
@@ -66,30 +66,30 @@ impl Urgent {
 }
 
 /// Frames and answers on their way into a socket.
-pub struct Outbound {
-    urgent: Rc<Urgent>,
+pub struct MessageEncoder {
+    control_frames: Rc<ControlFrames>,
     flush: Option<FlushTimer>,
-    share: Option<ConnectionShare>,
+    stream_guard: Option<StreamGuard>,
     /// Ends with the body.
     _reader: AbortOnDrop<()>,
-    control: mpsc::Receiver<Outgoing>,
-    feeds: Feeds,
+    outgoing: mpsc::Receiver<Outgoing>,
+    streams: SubscriptionStreams,
     batch: Option<Batch>,
-    rendering: Option<FrameText>,
+    frame_encoder: Option<FrameEncoder>,
     is_fragmented: bool,
     text: Vec<u8>,
-    gathered: BytesMut,
+    buffer: BytesMut,
     /// A chunk that is shared with other listeners; nothing is gathered then.
-    whole: Option<Bytes>,
-    in_a_row: usize,
-    closing: Closing,
+    shared_chunk: Option<Bytes>,
+    bytes_since_yield: usize,
+    close_state: CloseState,
 }
 
 /// How far the end of a socket has come.
-enum Closing {
+enum CloseState {
     Open,
     /// What is on its way goes out, in at most so many batches; then the close frame.
-    Emptying {
+    Draining {
         batches_left: usize,
         reason: Option<CloseReason>,
     },
@@ -97,70 +97,70 @@ enum Closing {
     Closed,
 }
 
-impl Outbound {
+impl MessageEncoder {
     pub fn new(
-        control: mpsc::Receiver<Outgoing>,
+        outgoing: mpsc::Receiver<Outgoing>,
         reader: JoinHandle<()>,
-        urgent: Rc<Urgent>,
+        control_frames: Rc<ControlFrames>,
         flush: Option<FlushTimer>,
-        share: Option<ConnectionShare>,
+        stream_guard: Option<StreamGuard>,
     ) -> Self {
         Self {
-            urgent,
+            control_frames,
             flush,
-            share,
+            stream_guard,
             _reader: AbortOnDrop(reader),
-            control,
-            feeds: Feeds::default(),
+            outgoing,
+            streams: SubscriptionStreams::default(),
             batch: None,
-            rendering: None,
+            frame_encoder: None,
             is_fragmented: false,
             text: Vec::new(),
-            gathered: BytesMut::new(),
-            whole: None,
-            in_a_row: 0,
-            closing: Closing::Open,
+            buffer: BytesMut::new(),
+            shared_chunk: None,
+            bytes_since_yield: 0,
+            close_state: CloseState::Open,
         }
     }
 
     /// Writes what is there until there is enough for a chunk; tells whether anything more will come.
-    fn gather(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.urgent.waker.register(context.waker());
-        while self.gathered.len() < CHUNK_BYTES && self.whole.is_none() {
-            self.write_urgent();
+    fn fill_buffer(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.control_frames.waker.register(context.waker());
+        while self.buffer.len() < CHUNK_BYTES && self.shared_chunk.is_none() {
+            self.write_control_frames();
             let written = catch_unwind(AssertUnwindSafe(|| self.write_frame()));
-            if written.unwrap_or_else(|_| self.give_session_up()) {
+            if written.unwrap_or_else(|_| self.drop_subscription()) {
                 continue;
             }
-            match self.control.poll_recv(context) {
+            match self.outgoing.poll_recv(context) {
                 Poll::Ready(Some(outgoing)) => {
-                    self.take(outgoing);
+                    self.handle_outgoing(outgoing);
                     continue;
                 }
                 // The reader has let go; it does when the client has closed, too.
-                Poll::Ready(None) => match self.closing {
-                    Closing::Closed => return Poll::Ready(()),
-                    Closing::Emptying { .. } => {}
-                    Closing::Open => {
+                Poll::Ready(None) => match self.close_state {
+                    CloseState::Closed => return Poll::Ready(()),
+                    CloseState::Draining { .. } => {}
+                    CloseState::Open => {
                         self.close(Some((CloseCode::Error, "the server failed").into()));
                     }
                 },
                 Poll::Pending => {
-                    if let Closing::Closed = self.closing {
+                    if let CloseState::Closed = self.close_state {
                         return Poll::Pending;
                     }
                 }
             }
-            let may_take = match &mut self.closing {
-                Closing::Emptying { batches_left, .. } => {
+            let can_take_batch = match &mut self.close_state {
+                CloseState::Draining { batches_left, .. } => {
                     let left = *batches_left;
                     *batches_left = left.saturating_sub(1);
                     left > 0
                 }
-                Closing::Open | Closing::Closed => true,
+                CloseState::Open | CloseState::Closed => true,
             };
-            match self.feeds.poll_next(context) {
-                Poll::Ready(Some(batch)) if may_take => self.batch = Some(batch),
+            match self.streams.poll_next(context) {
+                Poll::Ready(Some(batch)) if can_take_batch => self.batch = Some(batch),
                 Poll::Ready(Some(_) | None) | Poll::Pending => {
                     if !self.write_close() {
                         return Poll::Pending;
@@ -171,133 +171,134 @@ impl Outbound {
         Poll::Pending
     }
 
-    fn take(&mut self, outgoing: Outgoing) {
+    fn handle_outgoing(&mut self, outgoing: Outgoing) {
         match outgoing {
             // Nothing follows a close frame.
-            _ if matches!(self.closing, Closing::Closed) => {}
+            _ if matches!(self.close_state, CloseState::Closed) => {}
             Outgoing::Message(text) => {
-                Parser::write_message(&mut self.gathered, text, OpCode::Text, true, false);
+                Parser::write_message(&mut self.buffer, text, OpCode::Text, true, false);
             }
-            Outgoing::Feed(feed) => self.feeds.push(feed),
+            Outgoing::Subscription(stream) => self.streams.push(stream),
             Outgoing::Close(reason) => self.close(reason),
         }
     }
 
     fn close(&mut self, reason: Option<CloseReason>) {
-        if let Closing::Open = self.closing {
-            let batches_left = LAST_BATCHES * self.feeds.len();
-            self.closing = Closing::Emptying { batches_left, reason };
+        if let CloseState::Open = self.close_state {
+            let batches_left = MAX_BATCHES_ON_CLOSE * self.streams.len();
+            self.close_state = CloseState::Draining { batches_left, reason };
         }
     }
 
     /// Writes the close frame, if it is due.
     fn write_close(&mut self) -> bool {
-        let Closing::Emptying { reason, .. } = &mut self.closing else { return false };
+        let CloseState::Draining { reason, .. } = &mut self.close_state else { return false };
         let reason = reason.take().map(|CloseReason { code, description }| CloseReason {
             code,
-            description: description.map(short),
+            description: description.map(truncate_reason),
         });
-        Parser::write_close(&mut self.gathered, reason, false);
-        self.feeds.clear();
-        self.closing = Closing::Closed;
+        Parser::write_close(&mut self.buffer, reason, false);
+        self.streams.clear();
+        self.close_state = CloseState::Closed;
         true
     }
 
-    fn write_urgent(&mut self) {
-        if let Closing::Closed = self.closing {
+    fn write_control_frames(&mut self) {
+        if let CloseState::Closed = self.close_state {
             return;
         }
-        if let Some(payload) = self.urgent.pong.take() {
-            Parser::write_message(&mut self.gathered, payload, OpCode::Pong, true, false);
+        if let Some(payload) = self.control_frames.pong.take() {
+            Parser::write_message(&mut self.buffer, payload, OpCode::Pong, true, false);
         }
-        if self.urgent.ping.take() {
-            Parser::write_message(&mut self.gathered, b"", OpCode::Ping, true, false);
+        if self.control_frames.ping.take() {
+            Parser::write_message(&mut self.buffer, b"", OpCode::Ping, true, false);
         }
     }
 
     /// Writes the next announcement of the batch, or the next fragment of a long frame; tells whether there was
     /// one.
     fn write_frame(&mut self) -> bool {
-        if self.rendering.is_none() {
+        if self.frame_encoder.is_none() {
             let Some(batch) = &mut self.batch else { return false };
             // What was unsubscribed does not go on, and answers go between frames.
-            if batch.of.borrow().is_none() {
+            if batch.receiver.borrow().is_none() {
                 self.batch = None;
                 return false;
             }
             #[cfg(test)]
-            tests::break_at(batch.session);
-            if batch.long.is_empty() {
-                let Some(next) = batch.announcements.pop_front() else {
+            tests::panic_if_broken(batch.session);
+            if batch.large_frames.is_empty() {
+                let Some(next) = batch.published.pop_front() else {
                     self.batch = None;
                     return false;
                 };
-                if let Some(messages) = next.text(StreamFormat::Messages, messages) {
+                if let Some(messages) = next.text(StreamFormat::Messages, encode_messages) {
                     match self.flush.is_none()
-                        && self.gathered.is_empty()
-                        && messages.len() >= WHOLE_BYTES_MIN
+                        && self.buffer.is_empty()
+                        && messages.len() >= MIN_SHARED_CHUNK_BYTES
                     {
-                        true => self.whole = Some(messages.clone()),
-                        false => self.gathered.extend_from_slice(messages),
+                        true => self.shared_chunk = Some(messages.clone()),
+                        false => self.buffer.extend_from_slice(messages),
                     }
                     return true;
                 }
-                batch.long.extend(next.frames().iter().cloned());
+                batch.large_frames.extend(next.frames().iter().cloned());
             }
-            let next = batch.long.pop_front();
-            self.rendering = next.map(|next| FrameText::new(next, StreamFormat::Messages));
+            let next = batch.large_frames.pop_front();
+            self.frame_encoder = next.map(|next| FrameEncoder::new(next, StreamFormat::Messages));
         }
-        let Some(rendering) = &mut self.rendering else { return false };
+        let Some(frame_encoder) = &mut self.frame_encoder else { return false };
         self.text.clear();
-        let is_last = rendering.append(&mut self.text, CHUNK_BYTES);
+        let is_last = frame_encoder.append(&mut self.text, CHUNK_BYTES);
         let opcode = if self.is_fragmented { OpCode::Continue } else { OpCode::Text };
-        Parser::write_message(&mut self.gathered, &self.text, opcode, is_last, false);
+        Parser::write_message(&mut self.buffer, &self.text, opcode, is_last, false);
         self.is_fragmented = !is_last;
         if is_last {
-            self.rendering = None;
+            self.frame_encoder = None;
         }
         true
     }
 
     /// A frame that makes weir panic costs its session's place here, and no other's. Whoever panics has written nothing.
-    fn give_session_up(&mut self) -> bool {
-        self.rendering = None;
+    fn drop_subscription(&mut self) -> bool {
+        self.frame_encoder = None;
         if std::mem::take(&mut self.is_fragmented) {
-            Parser::write_message(&mut self.gathered, b"", OpCode::Continue, true, false);
+            Parser::write_message(&mut self.buffer, b"", OpCode::Continue, true, false);
         }
         let Some(batch) = self.batch.take() else { return false };
-        drop(batch.of.take());
+        drop(batch.receiver.take());
         let detail = format!("a frame of session {} made weir panic", batch.session);
         let problem = Problem::new(ProblemKind::Internal, detail)
-            .with_way_out("subscribe to the session again, or read its solution");
-        let text = Reply::Error { problem: Box::new(problem) }.to_json(&Asked::default(), &[]);
-        Parser::write_message(&mut self.gathered, text, OpCode::Text, true, false);
+            .with_hint("subscribe to the session again, or read its solution");
+        let text =
+            Reply::Error { problem: Box::new(problem) }.to_json(&RequestEnvelope::default(), &[]);
+        Parser::write_message(&mut self.buffer, text, OpCode::Text, true, false);
         true
     }
 
-    fn chunk(&mut self) -> Poll<Option<io::Result<Bytes>>> {
+    fn take_chunk(&mut self) -> Poll<Option<io::Result<Bytes>>> {
         if let Some(flush) = &mut self.flush {
             flush.restart();
         }
-        Poll::Ready(Some(Ok(self.gathered.split().freeze())))
+        Poll::Ready(Some(Ok(self.buffer.split().freeze())))
     }
 }
 
 /// A text message each.
-fn messages(frames: &[Arc<Frame>]) -> Bytes {
-    let (mut messages, mut text) = (BytesMut::new(), vec![]);
+fn encode_messages(frames: &[Arc<Frame>]) -> Bytes {
+    let (mut encode_messages, mut text) = (BytesMut::new(), vec![]);
     for frame in frames {
         text.clear();
-        let mut rendering = FrameText::new(Arc::clone(frame), StreamFormat::Messages);
-        rendering.append(&mut text, usize::MAX);
-        Parser::write_message(&mut messages, &text, OpCode::Text, true, false);
+        let mut frame_encoder = FrameEncoder::new(Arc::clone(frame), StreamFormat::Messages);
+        frame_encoder.append(&mut text, usize::MAX);
+        Parser::write_message(&mut encode_messages, &text, OpCode::Text, true, false);
     }
-    messages.freeze()
+    encode_messages.freeze()
 }
 
 /// What fits a close frame.
-fn short(mut text: String) -> String {
-    let mut end = text.len().min(REASON_BYTES_MAX);
+fn truncate_reason(mut text: String) -> String {
+    let mut end = text.len().min(MAX_CLOSE_REASON_BYTES);
     while !text.is_char_boundary(end) {
         end -= 1;
     }
@@ -305,36 +306,36 @@ fn short(mut text: String) -> String {
     text
 }
 
-impl Pump for Outbound {
+impl ChunkSource for MessageEncoder {
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
-        if self.in_a_row >= BYTES_IN_A_ROW {
-            self.in_a_row = 0;
+        if self.bytes_since_yield >= YIELD_AFTER_BYTES {
+            self.bytes_since_yield = 0;
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let gathered = self.gather(context);
-        if let Some(whole) = self.whole.take() {
-            self.in_a_row += whole.len() / SHARED_RATIO;
-            return Poll::Ready(Some(Ok(whole)));
+        let filled = self.fill_buffer(context);
+        if let Some(shared_chunk) = self.shared_chunk.take() {
+            self.bytes_since_yield += shared_chunk.len() / SHARED_CHUNK_DISCOUNT;
+            return Poll::Ready(Some(Ok(shared_chunk)));
         }
-        if self.gathered.len() >= CHUNK_BYTES {
-            self.in_a_row += self.gathered.len();
-            return self.chunk();
+        if self.buffer.len() >= CHUNK_BYTES {
+            self.bytes_since_yield += self.buffer.len();
+            return self.take_chunk();
         }
-        self.in_a_row = 0;
-        if self.gathered.is_empty() {
-            if gathered.is_ready()
-                && let Some(share) = &self.share
+        self.bytes_since_yield = 0;
+        if self.buffer.is_empty() {
+            if filled.is_ready()
+                && let Some(stream_guard) = &self.stream_guard
             {
                 // Both have closed. The server would wait for what the client still sends.
-                share.stop_reading();
+                stream_guard.stop_reading();
             }
-            return gathered.map(|()| None);
+            return filled.map(|()| None);
         }
-        let is_open = matches!(self.closing, Closing::Open);
-        match self.flush.as_mut().is_some_and(|flush| is_open && flush.holds_back(context)) {
+        let is_open = matches!(self.close_state, CloseState::Open);
+        match self.flush.as_mut().is_some_and(|flush| is_open && flush.is_pending(context)) {
             true => Poll::Pending,
-            false => self.chunk(),
+            false => self.take_chunk(),
         }
     }
 }
@@ -349,8 +350,8 @@ mod tests {
     use super::*;
     use crate::http::websocket::subscriptions::Subscriptions;
     use crate::ids::{FrameSequence, NodeId, SessionId, SystemVersion};
-    use crate::protocol::announcement::Announcement;
     use crate::protocol::frame::{FrameBody, Heartbeat};
+    use crate::protocol::published_frames::PublishedFrames;
     use crate::protocol::timestamp::Timestamp;
     use crate::stream::frame_channel::{ClientSocket, frame_channel};
 
@@ -359,17 +360,17 @@ mod tests {
         static BROKEN: Cell<Option<SessionId>> = const { Cell::new(None) };
     }
 
-    pub fn break_at(session: SessionId) {
+    pub fn panic_if_broken(session: SessionId) {
         assert!(BROKEN.get() != Some(session), "a frame that cannot be written");
     }
 
     #[actix_web::test]
-    async fn a_frame_that_panics_costs_its_session_and_no_other() {
+    async fn encoding_panic_ends_only_that_subscription() {
         let [broken, other] = [1, 2].map(SessionId::from_random_bits);
         BROKEN.set(Some(broken));
-        let (control, taken) = mpsc::channel(8);
+        let (outgoing, receiver) = mpsc::channel(8);
         let reader = actix_web::rt::spawn(std::future::pending());
-        let mut outbound = Outbound::new(taken, reader, Rc::default(), None, None);
+        let mut encoder = MessageEncoder::new(receiver, reader, Rc::default(), None, None);
         let (subscriptions, socket) = (Subscriptions::default(), ClientSocket::default());
         let mut senders = vec![];
         for session in [broken, other] {
@@ -386,16 +387,16 @@ mod tests {
                 }),
             };
             let node = NodeId(1);
-            sender.send(&Arc::new(Announcement::new(vec![Arc::new(frame)])), node);
+            sender.send(&Arc::new(PublishedFrames::new(vec![Arc::new(frame)])), node);
             senders.push(sender);
-            control
-                .send(Outgoing::Feed(subscriptions.add(session, frames, None, None)))
+            outgoing
+                .send(Outgoing::Subscription(subscriptions.add(session, frames, None, None)))
                 .await
                 .unwrap();
         }
         let (mut bytes, mut texts) = (BytesMut::new(), vec![]);
         while texts.len() < 2 {
-            let chunk = poll_fn(|context| outbound.poll_chunk(context)).await.unwrap().unwrap();
+            let chunk = poll_fn(|context| encoder.poll_chunk(context)).await.unwrap().unwrap();
             bytes.extend_from_slice(&chunk);
             while let Some(WireFrame::Text(text)) =
                 Codec::new().client_mode().decode(&mut bytes).unwrap()
@@ -406,6 +407,6 @@ mod tests {
         texts.sort_by_key(|text| text.contains("heartbeat"));
         assert!(texts[0].contains("panic") && texts[0].contains(&broken.to_string()), "{texts:?}");
         assert!(texts[1].contains(&other.to_string()), "{texts:?}");
-        assert!(!subscriptions.follows(broken) && subscriptions.follows(other));
+        assert!(!subscriptions.contains(broken) && subscriptions.contains(other));
     }
 }

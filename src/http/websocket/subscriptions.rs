@@ -10,19 +10,19 @@ use std::task::{Context, Poll};
 use futures_util::stream::{AbortHandle, Abortable, SelectAll};
 use futures_util::{Stream, StreamExt};
 
-use crate::http::access::StreamPlace;
+use crate::http::access::StreamPermit;
 use crate::ids::SessionId;
-use crate::protocol::announcement::Announcement;
 use crate::protocol::frame::Frame;
+use crate::protocol::published_frames::PublishedFrames;
 use crate::stream::frame_channel::FrameReceiver;
 use crate::stream::outbound_queue::FrameBatch;
 
 /// The sessions that a socket follows.
 #[derive(Debug, Clone, Default)]
-pub struct Subscriptions(Rc<RefCell<BTreeMap<SessionId, Subscribed>>>);
+pub struct Subscriptions(Rc<RefCell<BTreeMap<SessionId, SubscriptionHandle>>>);
 
 #[derive(Debug)]
-struct Subscribed {
+struct SubscriptionHandle {
     frames: Rc<RefCell<Option<FrameReceiver>>>,
     abort: AbortHandle,
 }
@@ -32,7 +32,7 @@ impl Subscriptions {
         self.0.borrow().len()
     }
 
-    pub fn follows(&self, session: SessionId) -> bool {
+    pub fn contains(&self, session: SessionId) -> bool {
         self.0.borrow().contains_key(&session)
     }
 
@@ -42,21 +42,23 @@ impl Subscriptions {
         session: SessionId,
         frames: FrameReceiver,
         first: Option<FrameBatch>,
-        place: Option<StreamPlace>,
-    ) -> Feed {
+        permit: Option<StreamPermit>,
+    ) -> SubscriptionStream {
         let frames = Rc::new(RefCell::new(Some(frames)));
-        let (abort, abortion) = AbortHandle::new_pair();
-        let subscribed = Subscribed { frames: Rc::clone(&frames), abort };
-        self.0.borrow_mut().insert(session, subscribed);
+        let (abort, registration) = AbortHandle::new_pair();
+        let handle = SubscriptionHandle { frames: Rc::clone(&frames), abort };
+        self.0.borrow_mut().insert(session, handle);
         let subscriptions = self.clone();
-        let frames_of = Rc::clone(&frames);
-        let entry = SubscriptionEntry { session, subscriptions, frames: frames_of, _place: place };
-        Abortable::new(FeedStream { frames, first, entry }, abortion)
+        let guard_frames = Rc::clone(&frames);
+        let guard =
+            SubscriptionGuard { session, subscriptions, frames: guard_frames, _permit: permit };
+        Abortable::new(BatchStream { frames, first, guard }, registration)
     }
 
     /// Stops to follow a session; `false` where it was not followed.
     pub fn remove(&self, session: SessionId) -> bool {
-        let Some(Subscribed { frames, abort }) = self.0.borrow_mut().remove(&session) else {
+        let Some(SubscriptionHandle { frames, abort }) = self.0.borrow_mut().remove(&session)
+        else {
             return false;
         };
         drop(frames.take());
@@ -67,18 +69,18 @@ impl Subscriptions {
 
 /// Forgets a subscription when its frames have ended.
 #[derive(Debug)]
-struct SubscriptionEntry {
+struct SubscriptionGuard {
     session: SessionId,
     subscriptions: Subscriptions,
     frames: Rc<RefCell<Option<FrameReceiver>>>,
-    _place: Option<StreamPlace>,
+    _permit: Option<StreamPermit>,
 }
 
-impl Drop for SubscriptionEntry {
+impl Drop for SubscriptionGuard {
     fn drop(&mut self) {
         let mut subscriptions = self.subscriptions.0.borrow_mut();
         // The session may have been subscribed anew meanwhile.
-        let is_own = |entry: &Subscribed| Rc::ptr_eq(&entry.frames, &self.frames);
+        let is_own = |handle: &SubscriptionHandle| Rc::ptr_eq(&handle.frames, &self.frames);
         if subscriptions.get(&self.session).is_some_and(is_own) {
             subscriptions.remove(&self.session);
         }
@@ -86,65 +88,65 @@ impl Drop for SubscriptionEntry {
 }
 
 /// The frames of one session, for as long as it is subscribed.
-pub type Feed = Abortable<FeedStream>;
+pub type SubscriptionStream = Abortable<BatchStream>;
 
 /// The frames of one session.
 #[derive(Debug)]
-pub struct FeedStream {
+pub struct BatchStream {
     /// Taken out when the client unsubscribes.
     frames: Rc<RefCell<Option<FrameReceiver>>>,
     first: Option<FrameBatch>,
-    entry: SubscriptionEntry,
+    guard: SubscriptionGuard,
 }
 
 /// Some frames of one feed.
 pub struct Batch {
     pub session: SessionId,
-    pub announcements: VecDeque<Arc<Announcement>>,
+    pub published: VecDeque<Arc<PublishedFrames>>,
     /// What is too long to be shared, frame by frame.
-    pub long: VecDeque<Arc<Frame>>,
-    pub of: Rc<RefCell<Option<FrameReceiver>>>,
+    pub large_frames: VecDeque<Arc<Frame>>,
+    pub receiver: Rc<RefCell<Option<FrameReceiver>>>,
 }
 
-impl Stream for FeedStream {
+impl Stream for BatchStream {
     type Item = Batch;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Batch>> {
-        let feed = &mut *self;
-        let polled = match (feed.first.take(), &mut *feed.frames.borrow_mut()) {
+        let stream = &mut *self;
+        let polled = match (stream.first.take(), &mut *stream.frames.borrow_mut()) {
             (_, None) => Poll::Ready(None),
             (Some(first), Some(_)) => Poll::Ready(Some(first)),
             (None, Some(frames)) => frames.poll_next(context),
         };
         polled.map(|batch| {
-            let (session, of) = (feed.entry.session, Rc::clone(&feed.frames));
-            let long = VecDeque::new();
-            batch.map(|batch| Batch { session, announcements: batch.0.into(), long, of })
+            let (session, receiver) = (stream.guard.session, Rc::clone(&stream.frames));
+            let large_frames = VecDeque::new();
+            batch.map(|batch| Batch { session, published: batch.0.into(), large_frames, receiver })
         })
     }
 }
 
 /// The feeds of one socket, each in its turn.
 #[derive(Debug, Default)]
-pub struct Feeds {
+pub struct SubscriptionStreams {
     /// A feed without another beside it, as most are: to choose among several takes a tenth of the processor
     /// time that a brief frame costs.
-    alone: Option<Feed>,
-    several: SelectAll<Feed>,
+    single: Option<SubscriptionStream>,
+    multiple: SelectAll<SubscriptionStream>,
 }
 
-impl Feeds {
-    pub fn push(&mut self, feed: Feed) {
+impl SubscriptionStreams {
+    pub fn push(&mut self, stream: SubscriptionStream) {
         if self.len() == 0 {
-            self.alone = Some(feed);
+            self.single = Some(stream);
             return;
         }
-        self.several.extend(self.alone.take());
-        self.several.push(feed);
+        self.multiple.extend(self.single.take());
+        self.multiple.push(stream);
     }
 
     pub fn len(&self) -> usize {
-        self.several.len() + usize::from(self.alone.is_some())
+        self.multiple.len() + usize::from(self.single.is_some())
     }
 
     pub fn clear(&mut self) {
@@ -153,10 +155,10 @@ impl Feeds {
 
     /// The next frames of any session; `None` where there are no feeds.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Batch>> {
-        let Some(feed) = &mut self.alone else { return self.several.poll_next_unpin(context) };
-        let polled = feed.poll_next_unpin(context);
+        let Some(stream) = &mut self.single else { return self.multiple.poll_next_unpin(context) };
+        let polled = stream.poll_next_unpin(context);
         if let Poll::Ready(None) = polled {
-            self.alone = None;
+            self.single = None;
         }
         polled
     }

@@ -6,56 +6,56 @@
 use super::graph::Graph;
 
 /// A place in the plane.
-pub(super) type Place = [f64; 2];
+pub(super) type Point = [f64; 2];
 
 /// The push between two nodes at distance 1; the pull of an edge of length 1 is 1.
-const PUSH: f64 = 0.2;
+const REPULSION: f64 = 0.2;
 /// Nodes of a cell push as one where the cell's side is at most this part of its distance.
-const OPENING: f64 = 1.0;
+const BARNES_HUT_THETA: f64 = 1.0;
 /// A cell with more nodes than this is divided.
-const CELL_NODES_MAX: usize = 8;
+const MAX_CELL_NODES: usize = 8;
 /// Cells are halved so often at most, however close nodes lie.
-const DEPTH_MAX: usize = 40;
+const MAX_DEPTH: usize = 40;
 
 /// Moves nodes by what pushes and pulls them, so many rounds, by shorter and shorter steps. O(n log n + edges) a round.
-pub(super) fn settle(graph: &Graph, places: &mut [Place], rounds: usize) {
-    let mut forces = vec![[0.0; 2]; places.len()];
+pub(super) fn apply_forces(graph: &Graph, positions: &mut [Point], rounds: usize) {
+    let mut forces = vec![[0.0; 2]; positions.len()];
     for round in 0..rounds {
-        let cells = Cells::of(places);
+        let tree = Quadtree::new(positions);
         for (node, force) in forces.iter_mut().enumerate() {
-            *force = cells.push(node, places);
-            for &other in graph.neighbours(node) {
-                let [across, down] = apart(places[other as usize], places[node]);
-                let length = length([across, down]);
-                *force = [force[0] + length * across, force[1] + length * down];
+            *force = tree.repulsion(node, positions);
+            for &other in graph.neighbors(node) {
+                let [dx, dy] = displacement(positions[other as usize], positions[node]);
+                let length = length([dx, dy]);
+                *force = [force[0] + length * dx, force[1] + length * dy];
             }
         }
-        let longest = 1.0 - round as f64 / rounds as f64;
-        for (node, (place, force)) in places.iter_mut().zip(&forces).enumerate() {
+        let max_step = 1.0 - round as f64 / rounds as f64;
+        for (node, (position, force)) in positions.iter_mut().zip(&forces).enumerate() {
             // A node with many edges is held stiffly, and a long step would throw it to and fro.
-            let step = 0.5 / (1 + graph.neighbours(node).len()) as f64;
-            let step = step.min(longest / length(*force).max(1e-300));
-            *place = [0, 1].map(|axis| place[axis] + step * force[axis]);
+            let step = 0.5 / (1 + graph.neighbors(node).len()) as f64;
+            let step = step.min(max_step / length(*force).max(1e-300));
+            *position = [0, 1].map(|axis| position[axis] + step * force[axis]);
         }
     }
 }
 
-pub(super) fn apart(to: Place, from: Place) -> Place {
+pub(super) fn displacement(to: Point, from: Point) -> Point {
     [to[0] - from[0], to[1] - from[1]]
 }
 
-pub(super) fn length([across, down]: Place) -> f64 {
-    (across * across + down * down).sqrt()
+pub(super) fn length([dx, dy]: Point) -> f64 {
+    (dx * dx + dy * dy).sqrt()
 }
 
 /// Squares within squares, each before those inside it, and the nodes of each in one stretch of `order`.
-struct Cells {
+struct Quadtree {
     cells: Vec<Cell>,
     order: Vec<u32>,
 }
 
 struct Cell {
-    centre: Place,
+    center: Point,
     side: f64,
     /// Its nodes in `order`.
     first: u32,
@@ -64,80 +64,85 @@ struct Cell {
     next: u32,
 }
 
-impl Cells {
-    fn of(places: &[Place]) -> Self {
-        let (mut corner, mut far) = ([f64::MAX; 2], [f64::MIN; 2]);
-        for place in places {
-            corner = [0, 1].map(|axis| corner[axis].min(place[axis]));
-            far = [0, 1].map(|axis| far[axis].max(place[axis]));
+impl Quadtree {
+    fn new(positions: &[Point]) -> Self {
+        let (mut min, mut max) = ([f64::MAX; 2], [f64::MIN; 2]);
+        for position in positions {
+            min = [0, 1].map(|axis| min[axis].min(position[axis]));
+            max = [0, 1].map(|axis| max[axis].max(position[axis]));
         }
-        let side = (far[0] - corner[0]).max(far[1] - corner[1]);
-        let mut order: Vec<u32> = (0..places.len() as u32).collect();
-        let mut cells = Self { cells: vec![], order: vec![] };
-        cells.divide(places, &mut order, 0, (corner, side), 0);
-        Self { order, ..cells }
+        let side = (max[0] - min[0]).max(max[1] - min[1]);
+        let mut order: Vec<u32> = (0..positions.len() as u32).collect();
+        let mut tree = Self { cells: vec![], order: vec![] };
+        tree.subdivide(positions, &mut order, 0, (min, side), 0);
+        Self { order, ..tree }
     }
 
-    fn divide(
+    fn subdivide(
         &mut self,
-        places: &[Place],
+        positions: &[Point],
         nodes: &mut [u32],
         first: usize,
-        (corner, side): (Place, f64),
+        (corner, side): (Point, f64),
         depth: usize,
     ) {
         let sum = nodes.iter().fold([0.0; 2], |sum, &node| {
-            [0, 1].map(|axis| sum[axis] + places[node as usize][axis])
+            [0, 1].map(|axis| sum[axis] + positions[node as usize][axis])
         });
-        let at = self.cells.len();
-        let centre = sum.map(|sum| sum / nodes.len() as f64);
+        let index = self.cells.len();
+        let center = sum.map(|sum| sum / nodes.len() as f64);
         let count = nodes.len() as u32;
-        self.cells.push(Cell { centre, side, first: first as u32, count, next: 0 });
-        if nodes.len() > CELL_NODES_MAX && depth < DEPTH_MAX {
+        self.cells.push(Cell { center, side, first: first as u32, count, next: 0 });
+        if nodes.len() > MAX_CELL_NODES && depth < MAX_DEPTH {
             let half = side / 2.0;
-            let quarter_of = |node: u32| {
-                let place = places[node as usize];
-                let is_far = |axis: usize| usize::from(place[axis] >= corner[axis] + half);
-                (is_far(0), is_far(1))
+            let quadrant_of = |node: u32| {
+                let position = positions[node as usize];
+                let is_upper_half =
+                    |axis: usize| usize::from(position[axis] >= corner[axis] + half);
+                (is_upper_half(0), is_upper_half(1))
             };
-            nodes.sort_by_key(|&node| quarter_of(node));
+            nodes.sort_by_key(|&node| quadrant_of(node));
             let mut first = first;
-            for inside in nodes.chunk_by_mut(|&one, &other| quarter_of(one) == quarter_of(other)) {
-                let quarter = quarter_of(inside[0]);
+            for members in nodes.chunk_by_mut(|&one, &other| quadrant_of(one) == quadrant_of(other))
+            {
+                let quadrant = quadrant_of(members[0]);
                 let corner =
-                    [corner[0] + half * quarter.0 as f64, corner[1] + half * quarter.1 as f64];
-                self.divide(places, inside, first, (corner, half), depth + 1);
-                first += inside.len();
+                    [corner[0] + half * quadrant.0 as f64, corner[1] + half * quadrant.1 as f64];
+                self.subdivide(positions, members, first, (corner, half), depth + 1);
+                first += members.len();
             }
         }
-        self.cells[at].next = self.cells.len() as u32;
+        self.cells[index].next = self.cells.len() as u32;
     }
 
     /// What all others push a node by.
-    fn push(&self, node: usize, places: &[Place]) -> Place {
+    fn repulsion(&self, node: usize, positions: &[Point]) -> Point {
         let mut force = [0.0; 2];
-        let mut add = |from: Place, count: u32| {
-            let away = apart(places[node], from);
-            let square = (away[0] * away[0] + away[1] * away[1]).max(1e-12);
-            let push = PUSH * f64::from(count) / (square * square.sqrt());
-            force = [force[0] + push * away[0], force[1] + push * away[1]];
+        let mut add = |from: Point, count: u32| {
+            let offset = displacement(positions[node], from);
+            let distance_squared = (offset[0] * offset[0] + offset[1] * offset[1]).max(1e-12);
+            let repulsion =
+                REPULSION * f64::from(count) / (distance_squared * distance_squared.sqrt());
+            force = [force[0] + repulsion * offset[0], force[1] + repulsion * offset[1]];
         };
-        let mut at = 0;
-        while let Some(cell) = self.cells.get(at) {
-            let away = apart(places[node], cell.centre);
-            let reach = OPENING * OPENING * (away[0] * away[0] + away[1] * away[1]);
-            let is_undivided = cell.next as usize == at + 1;
-            if cell.side * cell.side < reach {
-                add(cell.centre, cell.count);
-                at = cell.next as usize;
+        let mut index = 0;
+        while let Some(cell) = self.cells.get(index) {
+            let offset = displacement(positions[node], cell.center);
+            let threshold = BARNES_HUT_THETA
+                * BARNES_HUT_THETA
+                * (offset[0] * offset[0] + offset[1] * offset[1]);
+            let is_leaf = cell.next as usize == index + 1;
+            if cell.side * cell.side < threshold {
+                add(cell.center, cell.count);
+                index = cell.next as usize;
                 continue;
             }
-            if is_undivided {
-                let inside = cell.first as usize..(cell.first + cell.count) as usize;
-                let others = self.order[inside].iter().map(|&other| other as usize);
-                others.filter(|&other| other != node).for_each(|other| add(places[other], 1));
+            if is_leaf {
+                let members = cell.first as usize..(cell.first + cell.count) as usize;
+                let others = self.order[members].iter().map(|&other| other as usize);
+                others.filter(|&other| other != node).for_each(|other| add(positions[other], 1));
             }
-            at += 1;
+            index += 1;
         }
         force
     }

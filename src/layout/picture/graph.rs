@@ -9,24 +9,24 @@ use weir_solver::advanced::Rows;
 pub(super) struct Graph {
     /// Neighbours of node `i` are `neighbours[starts[i]..starts[i + 1]]`.
     starts: Vec<u32>,
-    neighbours: Vec<u32>,
+    neighbors: Vec<u32>,
     /// How many edges of the matrix each of them stands for.
     weights: Vec<u32>,
 }
 
 impl Graph {
     /// Joins two unknowns where either has an entry in the other's row. O(nnz log) for long rows.
-    pub fn of_matrix(rows: Rows<'_>) -> Self {
-        let beside = |row: usize| {
+    pub fn from_matrix(rows: Rows<'_>) -> Self {
+        let off_diagonal = |row: usize| {
             let cols = rows.cols(row).iter().map(|&col| col as usize);
             cols.filter(move |&col| col != row)
         };
-        let pairs = (0..rows.count()).flat_map(|row| beside(row).map(move |col| (row, col)));
-        Self::of_pairs(rows.count(), pairs)
+        let pairs = (0..rows.count()).flat_map(|row| off_diagonal(row).map(move |col| (row, col)));
+        Self::from_edges(rows.count(), pairs)
     }
 
     /// Joins the nodes of each pair, which may come twice and in either direction.
-    pub fn of_pairs(nodes: usize, pairs: impl Iterator<Item = (usize, usize)> + Clone) -> Self {
+    pub fn from_edges(nodes: usize, pairs: impl Iterator<Item = (usize, usize)> + Clone) -> Self {
         let mut ends = vec![0u32; nodes + 1];
         for (one, other) in pairs.clone() {
             ends[one] += 1;
@@ -36,90 +36,90 @@ impl Graph {
         for end in &mut ends {
             total += std::mem::replace(end, total);
         }
-        let mut neighbours = vec![0u32; total as usize];
+        let mut neighbors = vec![0u32; total as usize];
         for (one, other) in pairs {
-            for (node, neighbour) in [(one, other), (other, one)] {
-                neighbours[ends[node] as usize] = neighbour as u32;
+            for (node, neighbor) in [(one, other), (other, one)] {
+                neighbors[ends[node] as usize] = neighbor as u32;
                 ends[node] += 1;
             }
         }
         // Each node keeps every neighbour once, in ascending order.
-        let (mut starts, mut from, mut kept) = (vec![0u32], 0, 0);
+        let (mut starts, mut from, mut len) = (vec![0u32], 0, 0);
         for &end in &ends[..nodes] {
-            neighbours[from..end as usize].sort_unstable();
-            let first = kept;
-            for at in from..end as usize {
-                if kept == first || neighbours[kept - 1] != neighbours[at] {
-                    neighbours[kept] = neighbours[at];
-                    kept += 1;
+            neighbors[from..end as usize].sort_unstable();
+            let first = len;
+            for index in from..end as usize {
+                if len == first || neighbors[len - 1] != neighbors[index] {
+                    neighbors[len] = neighbors[index];
+                    len += 1;
                 }
             }
-            starts.push(kept as u32);
+            starts.push(len as u32);
             from = end as usize;
         }
-        neighbours.truncate(kept);
-        neighbours.shrink_to_fit();
-        Self { starts, weights: vec![1; kept], neighbours }
+        neighbors.truncate(len);
+        neighbors.shrink_to_fit();
+        Self { starts, weights: vec![1; len], neighbors }
     }
 
     /// A graph of which all is known: `starts` of n + 1 nodes, neighbours in any order.
-    pub fn of_parts(starts: Vec<u32>, neighbours: Vec<u32>, weights: Vec<u32>) -> Self {
-        Self { starts, neighbours, weights }
+    pub fn from_parts(starts: Vec<u32>, neighbors: Vec<u32>, weights: Vec<u32>) -> Self {
+        Self { starts, neighbors, weights }
     }
 
-    pub fn nodes(&self) -> usize {
+    pub fn node_count(&self) -> usize {
         self.starts.len() - 1
     }
 
-    pub fn edges(&self) -> usize {
-        self.neighbours.len() / 2
+    pub fn edge_count(&self) -> usize {
+        self.neighbors.len() / 2
     }
 
     fn range(&self, node: usize) -> Range<usize> {
         self.starts[node] as usize..self.starts[node + 1] as usize
     }
 
-    pub fn neighbours(&self, node: usize) -> &[u32] {
-        &self.neighbours[self.range(node)]
+    pub fn neighbors(&self, node: usize) -> &[u32] {
+        &self.neighbors[self.range(node)]
     }
 
     /// Neighbours, each with the weight of its edge.
-    pub fn weighted(&self, node: usize) -> impl Iterator<Item = (usize, u32)> {
+    pub fn weighted_neighbors(&self, node: usize) -> impl Iterator<Item = (usize, u32)> {
         let range = self.range(node);
-        let neighbours = self.neighbours[range.clone()].iter().map(|&other| other as usize);
-        neighbours.zip(self.weights[range].iter().copied())
+        let neighbors = self.neighbors[range.clone()].iter().map(|&other| other as usize);
+        neighbors.zip(self.weights[range].iter().copied())
     }
 
     /// Every edge once, its lower node first.
-    pub fn pairs(&self) -> impl Iterator<Item = (usize, usize)> + Clone {
-        (0..self.nodes()).flat_map(|node| {
-            let later = self.neighbours(node).iter().map(|&other| other as usize);
+    pub fn edges(&self) -> impl Iterator<Item = (usize, usize)> + Clone {
+        (0..self.node_count()).flat_map(|node| {
+            let later = self.neighbors(node).iter().map(|&other| other as usize);
             later.filter(move |&other| other > node).map(move |other| (node, other))
         })
     }
 
     /// The nodes that can be reached from one, nearest first, and how many edges the last is away.
-    pub fn reached_from(&self, node: usize) -> (Vec<u32>, usize) {
-        let mut distance = vec![u32::MAX; self.nodes()];
+    pub fn bfs(&self, node: usize) -> (Vec<u32>, usize) {
+        let mut distance = vec![u32::MAX; self.node_count()];
         distance[node] = 0;
-        let mut reached = vec![node as u32];
-        let mut at = 0;
-        while let Some(&node) = reached.get(at) {
-            for &other in self.neighbours(node as usize) {
+        let mut visited = vec![node as u32];
+        let mut index = 0;
+        while let Some(&node) = visited.get(index) {
+            for &other in self.neighbors(node as usize) {
                 if distance[other as usize] == u32::MAX {
                     distance[other as usize] = distance[node as usize] + 1;
-                    reached.push(other);
+                    visited.push(other);
                 }
             }
-            at += 1;
+            index += 1;
         }
-        let last = reached[reached.len() - 1] as usize;
-        (reached, distance[last] as usize)
+        let last = visited[visited.len() - 1] as usize;
+        (visited, distance[last] as usize)
     }
 
     /// How many edges lie between nodes that are about as far from each other as any, in a connected graph.
     pub fn diameter(&self) -> usize {
-        let (reached, _) = self.reached_from(0);
-        self.reached_from(reached[reached.len() - 1] as usize).1
+        let (visited, _) = self.bfs(0);
+        self.bfs(visited[visited.len() - 1] as usize).1
     }
 }

@@ -8,8 +8,8 @@ use tokio::sync::{oneshot, watch};
 
 use crate::node::feeds::hub::{FeedHub, SLOW_INTERVAL, Tail};
 use crate::runtime::feed_log::FeedId;
-use crate::runtime::tasks::first_of;
-use crate::session::messages::{ApplyFeed, CostsUnavailable, FeedProgress, SessionSeed};
+use crate::runtime::tasks::race;
+use crate::session::messages::{ApplyFeed, FeedProgress, SessionError, SessionSeed};
 
 /// The task that reads the feeds of one session.
 pub struct Follower {
@@ -19,7 +19,7 @@ pub struct Follower {
 
 impl Follower {
     /// A follower and its progress; none for a session without feeds.
-    pub fn of(
+    pub fn new(
         seed: &SessionSeed,
         hub: &Arc<FeedHub>,
     ) -> Option<(Self, watch::Receiver<FeedProgress>)> {
@@ -29,32 +29,30 @@ impl Follower {
         let positions = seed.stream.feeds.iter().map(|cursor| {
             (FeedId { tenant: seed.tenant.clone(), name: cursor.feed.clone() }, cursor.position)
         });
-        let (progress, watched) =
+        let (progress, receiver) =
             watch::channel(FeedProgress { positions: positions.collect(), stopped: None });
-        Some((Self { hub: Arc::clone(hub), progress }, watched))
+        Some((Self { hub: Arc::clone(hub), progress }, receiver))
     }
 
     /// Runs until the session takes no more changes, or nobody holds its progress.
     pub async fn run(self, session: Recipient<ApplyFeed>) {
-        let followed = async {
+        let following = async {
             let stopped = self.follow(&session).await;
             self.progress.send_modify(|progress| progress.stopped = Some(stopped));
         };
-        first_of(self.progress.closed(), followed).await;
+        race(self.progress.closed(), following).await;
     }
 
-    async fn follow(&self, session: &Recipient<ApplyFeed>) -> CostsUnavailable {
+    async fn follow(&self, session: &Recipient<ApplyFeed>) -> SessionError {
         let positions = self.progress.borrow().positions.clone();
         let mut tails: Vec<_> =
-            positions.iter().map(|(feed, at)| self.hub.follow(feed, *at)).collect();
+            positions.iter().map(|(feed, position)| self.hub.follow(feed, *position)).collect();
         loop {
             let mut is_idle = true;
             for (cursor, tail) in tails.iter_mut().enumerate() {
                 match self.advance(cursor, tail, session).await {
                     Ok(was_at_head) => is_idle &= was_at_head,
-                    Err(
-                        CostsUnavailable::TooManyPending { .. } | CostsUnavailable::StoreSilent,
-                    ) => {
+                    Err(SessionError::TooManyPending { .. } | SessionError::StoreUnavailable) => {
                         is_idle = false;
                         self.hub.environment.clock.sleep(SLOW_INTERVAL).await;
                     }
@@ -64,7 +62,7 @@ impl Follower {
             if is_idle
                 && select_all(tails.iter_mut().map(|it| Box::pin(it.changed()))).await.0.is_err()
             {
-                return CostsUnavailable::Stopped;
+                return SessionError::Stopped;
             }
         }
     }
@@ -75,21 +73,21 @@ impl Follower {
         cursor: usize,
         tail: &mut watch::Receiver<Tail>,
         session: &Recipient<ApplyFeed>,
-    ) -> Result<bool, CostsUnavailable> {
+    ) -> Result<bool, SessionError> {
         let (feed, position) = self.progress.borrow().positions[cursor].clone();
-        let held = tail.borrow_and_update().after(position);
-        let steps = match held {
+        let cached = tail.borrow_and_update().after(position);
+        let steps = match cached {
             Some(steps) => steps,
             None => {
-                self.hub.read(&feed, position).await.map_err(|_| CostsUnavailable::StoreSilent)?
+                self.hub.read(&feed, position).await.map_err(|_| SessionError::StoreUnavailable)?
             }
         };
         let Some(end) = steps.last().map(|step| step.position) else { return Ok(true) };
-        let (answer, answered) = oneshot::channel();
-        session.do_send(ApplyFeed { cursor, steps, answer });
-        match answered.await.unwrap_or(Err(CostsUnavailable::Stopped)) {
+        let (reply, response) = oneshot::channel();
+        session.do_send(ApplyFeed { cursor, steps, reply_to: reply });
+        match response.await.unwrap_or(Err(SessionError::Stopped)) {
             // What is not kept counts here all the same. The next owner would read it again.
-            Ok(_) | Err(CostsUnavailable::Unsettled) => {}
+            Ok(_) | Err(SessionError::InDoubt) => {}
             Err(unavailable) => return Err(unavailable),
         }
         self.progress.send_modify(|progress| progress.positions[cursor].1 = end);

@@ -12,45 +12,45 @@ use tokio::sync::{Notify, watch};
 
 use crate::ids::{FeedPosition, UpdateKey, UpdateSource};
 use crate::policy::durability::Persistence;
-use crate::policy::idempotence;
-use crate::protocol::costs::NAME_BYTES_MAX;
+use crate::policy::idempotency;
+use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::record::{feed_update_from_bytes, feed_update_to_bytes};
 use crate::runtime::environment::Environment;
 use crate::runtime::feed_log::{
-    Appended, Entry, FeedFault, FeedId, FeedLog, FeedVerdict, NewEntry, Page,
+    AppendOutcome, AppendResult, Entry, FeedError, FeedId, FeedLog, NewEntry, Page,
 };
 use crate::runtime::storage::Storage;
 use crate::runtime::storage::local_feeds::LocalFeeds;
 use crate::session::messages::FeedStep;
-use crate::session::solve::SourcedDelta;
+use crate::session::solve::SourcedUpdate;
 
 /// Between two looks at a feed to which other nodes append.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The same where this node sees every append, and after a failure.
 pub const SLOW_INTERVAL: Duration = Duration::from_millis(500);
 /// How much longer than a session an unused feed lasts.
-const GRACE: Duration = Duration::from_secs(600);
+const TTL_GRACE_PERIOD: Duration = Duration::from_secs(600);
 /// The size of a tail, in edits: about 3 MB.
-const TAIL_WEIGHT_MAX: usize = 1 << 16;
+const MAX_TAIL_WEIGHT: usize = 1 << 16;
 
 /// The feeds of one node.
 pub struct FeedHub {
     pub environment: Environment,
     log: Arc<tokio::sync::Mutex<Log>>,
-    standing: Option<Persistence>,
+    persistence: Option<Persistence>,
     interval: Duration,
-    followed: Mutex<BTreeMap<FeedId, Arc<Followed>>>,
+    followed: Mutex<BTreeMap<FeedId, Arc<FollowedFeed>>>,
 }
 
 struct Log {
     entries: Box<dyn FeedLog>,
     /// For updates without a name. A command that is sent to the store twice then appends them once.
-    names: ChaCha8Rng,
+    key_rng: ChaCha8Rng,
 }
 
-struct Followed {
+struct FollowedFeed {
     tail: watch::Sender<Tail>,
-    has_grown: Notify,
+    appended: Notify,
 }
 
 /// All steps of a feed after `start`, as far as they were read.
@@ -66,36 +66,37 @@ impl FeedHub {
     pub fn new(
         environment: Environment,
         storage: Option<&dyn Storage>,
-        session_duration_max: Duration,
+        max_session_duration: Duration,
     ) -> Self {
-        let (clock, time_to_live) = (&environment.clock, session_duration_max + GRACE);
-        let kept = storage.and_then(|storage| storage.feeds(clock, time_to_live));
-        let standing = storage
-            .map(|_| if kept.is_some() { Persistence::Durable } else { Persistence::NotDurable });
-        let entries =
-            kept.unwrap_or_else(|| Box::new(LocalFeeds::new(clock.clone(), time_to_live, None)));
-        let log = Log { entries, names: environment.entropy.stream("names in feeds") };
+        let (clock, time_to_live) = (&environment.clock, max_session_duration + TTL_GRACE_PERIOD);
+        let durable_log = storage.and_then(|storage| storage.feeds(clock, time_to_live));
+        let persistence = storage.map(|_| {
+            if durable_log.is_some() { Persistence::Durable } else { Persistence::NotDurable }
+        });
+        let entries = durable_log
+            .unwrap_or_else(|| Box::new(LocalFeeds::new(clock.clone(), time_to_live, None)));
+        let log = Log { entries, key_rng: environment.entropy.stream("names in feeds") };
         let interval = storage.and_then(Storage::lease).map_or(SLOW_INTERVAL, |_| POLL_INTERVAL);
         Self {
             environment,
             log: Arc::new(log.into()),
-            standing,
+            persistence,
             interval,
             followed: Mutex::default(),
         }
     }
 
     /// Whether what was appended outlasts the process; none without a store.
-    pub fn standing(&self) -> Option<Persistence> {
-        self.standing
+    pub fn persistence(&self) -> Option<Persistence> {
+        self.persistence
     }
 
     /// See [`FeedLog::append`].
     pub async fn append(
         &self,
         feed: &FeedId,
-        updates: Vec<SourcedDelta>,
-    ) -> Result<Appended, FeedFault> {
+        updates: Vec<SourcedUpdate>,
+    ) -> Result<AppendResult, FeedError> {
         let appended = self.with_log(feed, move |log, feed| log.append(feed, &updates)).await;
         self.wake(feed);
         appended
@@ -106,7 +107,7 @@ impl FeedHub {
         &self,
         feed: &FeedId,
         known: FeedPosition,
-    ) -> Result<FeedPosition, FeedFault> {
+    ) -> Result<FeedPosition, FeedError> {
         let head = self.with_log(feed, move |log, feed| log.entries.read(feed, known)).await?.head;
         if head > known {
             self.wake(feed);
@@ -119,57 +120,57 @@ impl FeedHub {
         &self,
         feed: &FeedId,
         after: FeedPosition,
-    ) -> Result<Vec<FeedStep>, FeedFault> {
+    ) -> Result<Vec<FeedStep>, FeedError> {
         self.with_log(feed, move |log, feed| log.read(feed, after)).await
     }
 
     /// The tail of a feed. It is kept up to date while somebody holds it.
     pub fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> watch::Receiver<Tail> {
-        let mut all = self.followed();
-        let followed = all.entry(feed.clone()).or_insert_with(|| {
+        let mut feeds = self.followed();
+        let followed = feeds.entry(feed.clone()).or_insert_with(|| {
             let tail = watch::Sender::new(Tail { start, ..Tail::default() });
-            let followed = Arc::new(Followed { tail, has_grown: Notify::new() });
+            let followed = Arc::new(FollowedFeed { tail, appended: Notify::new() });
             actix_rt::spawn(Arc::clone(self).poll(feed.clone(), Arc::clone(&followed)));
             followed
         });
         followed.tail.subscribe()
     }
 
-    async fn poll(self: Arc<Self>, feed: FeedId, followed: Arc<Followed>) {
+    async fn poll(self: Arc<Self>, feed: FeedId, followed: Arc<FollowedFeed>) {
         let mut was_failing = false;
-        while !self.forget_if_unfollowed(&feed, &followed) {
+        while !self.remove_if_unfollowed(&feed, &followed) {
             let end = followed.tail.borrow().end();
             let read = self.read(&feed, end).await;
-            let is_news = !std::mem::replace(&mut was_failing, read.is_err());
-            let pause = match read {
+            let is_first_failure = !std::mem::replace(&mut was_failing, read.is_err());
+            let delay = match read {
                 Ok(steps) if steps.is_empty() => self.interval,
                 Ok(steps) => {
                     followed.tail.send_modify(|tail| tail.extend(steps));
                     continue;
                 }
-                Err(fault) if is_news => {
-                    tracing::warn!("the feed `{}` cannot be read: {fault}", feed.name);
+                Err(error) if is_first_failure => {
+                    tracing::warn!("the feed `{}` cannot be read: {error}", feed.name);
                     SLOW_INTERVAL
                 }
                 Err(_) => SLOW_INTERVAL,
             };
-            self.environment.clock.within(pause, followed.has_grown.notified()).await;
+            self.environment.clock.timeout(delay, followed.appended.notified()).await;
         }
     }
 
-    fn forget_if_unfollowed(&self, feed: &FeedId, followed: &Followed) -> bool {
+    fn remove_if_unfollowed(&self, feed: &FeedId, followed: &FollowedFeed) -> bool {
         // Locked first, so that no follower comes in between.
-        let mut all = self.followed();
-        followed.tail.is_closed() && all.remove(feed).is_some()
+        let mut feeds = self.followed();
+        followed.tail.is_closed() && feeds.remove(feed).is_some()
     }
 
     fn wake(&self, feed: &FeedId) {
         if let Some(followed) = self.followed().get(feed) {
-            followed.has_grown.notify_one();
+            followed.appended.notify_one();
         }
     }
 
-    fn followed(&self) -> MutexGuard<'_, BTreeMap<FeedId, Arc<Followed>>> {
+    fn followed(&self) -> MutexGuard<'_, BTreeMap<FeedId, Arc<FollowedFeed>>> {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -177,11 +178,11 @@ impl FeedHub {
     async fn with_log<T: Send + 'static>(
         &self,
         feed: &FeedId,
-        call: impl FnOnce(&mut Log, &FeedId) -> Result<T, FeedFault> + Send + 'static,
-    ) -> Result<T, FeedFault> {
+        call: impl FnOnce(&mut Log, &FeedId) -> Result<T, FeedError> + Send + 'static,
+    ) -> Result<T, FeedError> {
         let (mut log, feed) = (Arc::clone(&self.log).lock_owned().await, feed.clone());
-        let called = self.environment.aside(move || call(&mut log, &feed)).await;
-        called.map_err(|fault| FeedFault::Store(fault.to_string()))?
+        let result = self.environment.spawn_blocking(move || call(&mut log, &feed)).await;
+        result.map_err(|error| FeedError::Store(error.to_string()))?
     }
 }
 
@@ -192,22 +193,26 @@ impl fmt::Debug for FeedHub {
 }
 
 impl Log {
-    fn append(&mut self, feed: &FeedId, updates: &[SourcedDelta]) -> Result<Appended, FeedFault> {
+    fn append(
+        &mut self,
+        feed: &FeedId,
+        updates: &[SourcedUpdate],
+    ) -> Result<AppendResult, FeedError> {
         let entries = updates.iter().map(|update| NewEntry {
-            name: update.source.as_ref().map_or_else(|| self.names.random(), name_of),
-            content: idempotence::digest(&update.delta),
-            record: feed_update_to_bytes(&update.delta, update.source.as_ref()),
+            key: update.source.as_ref().map_or_else(|| self.key_rng.random(), idempotency_key),
+            content_digest: idempotency::digest(&update.update),
+            record: feed_update_to_bytes(&update.update, update.source.as_ref()),
         });
         let mut appended = self.entries.append(feed, entries.collect())?;
-        for (verdict, update) in appended.verdicts.iter_mut().zip(updates) {
-            if let (FeedVerdict::Duplicate(position), None) = (*verdict, &update.source) {
-                *verdict = FeedVerdict::Accepted(position);
+        for (verdict, update) in appended.outcomes.iter_mut().zip(updates) {
+            if let (AppendOutcome::Duplicate(position), None) = (*verdict, &update.source) {
+                *verdict = AppendOutcome::Accepted(position);
             }
         }
         Ok(appended)
     }
 
-    fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Vec<FeedStep>, FeedFault> {
+    fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Vec<FeedStep>, FeedError> {
         let Page { head, entries } = self.entries.read(feed, after)?;
         if entries.is_empty() && head > after {
             return Ok(vec![FeedStep { previous: after, position: head, update: None }]);
@@ -216,11 +221,12 @@ impl Log {
             // Sessions remember names, too, and for longer than a feed that is trimmed or lost. There the names of
             // one feed must not meet those of another, or those of direct updates, which are shorter.
             let scoped = |it: UpdateSource| UpdateSource {
-                node: format!("{:NAME_BYTES_MAX$} {}", feed.name.to_string(), it.node),
+                node: format!("{:MAX_NAME_BYTES$} {}", feed.name.to_string(), it.node),
                 ..it
             };
             let update = feed_update_from_bytes(&record).ok();
-            let update = update.map(|(delta, source)| SourcedDelta::new(delta, source.map(scoped)));
+            let update =
+                update.map(|(delta, source)| SourcedUpdate::new(delta, source.map(scoped)));
             FeedStep { previous, position, update }
         });
         Ok(steps.collect())
@@ -241,20 +247,20 @@ impl Tail {
     fn extend(&mut self, steps: Vec<FeedStep>) {
         const STEP_WEIGHT: usize = 8;
         let weight =
-            |step: &FeedStep| STEP_WEIGHT + step.update.as_ref().map_or(0, |it| it.delta.len());
+            |step: &FeedStep| STEP_WEIGHT + step.update.as_ref().map_or(0, |it| it.update.len());
         self.weight += steps.iter().map(weight).sum::<usize>();
         self.steps.extend(steps);
-        while let Some(oldest) = self.steps.pop_front_if(|_| self.weight > TAIL_WEIGHT_MAX) {
+        while let Some(oldest) = self.steps.pop_front_if(|_| self.weight > MAX_TAIL_WEIGHT) {
             self.weight -= weight(&oldest);
             self.start = oldest.position;
         }
     }
 }
 
-fn name_of(source: &UpdateSource) -> u128 {
+fn idempotency_key(source: &UpdateSource) -> u128 {
     let key = match &source.key {
         UpdateKey::Sequence(sequence) => format!("sequence {sequence}"),
         UpdateKey::Id(id) => format!("id {id}"),
     };
-    idempotence::id_digest(&source.node, &key)
+    idempotency::id_digest(&source.node, &key)
 }

@@ -11,27 +11,27 @@ use std::sync::Arc;
 
 use crate::ids::{FrameSequence, SessionId, SubscriptionId};
 use crate::node::Node;
-use crate::node::relay::search::{Owner, Search};
-use crate::node::relay::{Failure, Relay};
-use crate::policy::access::Right;
-use crate::protocol::announcement::Announcement;
+use crate::node::relay::owner_lookup::{Owner, OwnerLookup};
+use crate::node::relay::{Relay, RelayError};
+use crate::policy::access::Permission;
 use crate::protocol::frame::EndReason;
-use crate::runtime::event::{Event, SubscriberLeft};
-use crate::runtime::mistake::Mistake;
-use crate::runtime::tasks::first_of;
-use crate::session::messages::{OpenRefused, SessionHandle, Subscribe};
-use crate::session::watching::until_it_has_gone;
+use crate::protocol::published_frames::PublishedFrames;
+use crate::runtime::event::{Event, LeaveReason};
+use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::tasks::race;
+use crate::session::messages::{OpenError, SessionHandle, Subscribe};
+use crate::session::watchdog::wait_for_disconnect;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender};
 use crate::stream::outbound_queue::FrameBatch;
-use crate::stream::position::Position;
-use crate::swarm::connection::LinkFault;
-use crate::swarm::message::{Answer, Subscription, Task};
+use crate::stream::position::StreamPosition;
+use crate::swarm::connection::LinkError;
+use crate::swarm::message::{Operation, Response, Subscription};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::peers::Call;
 
 /// Where the frames of a stretch come from.
-pub(super) enum Source {
-    Here(Arc<SessionHandle>),
+pub(super) enum FrameSource {
+    Local(Arc<SessionHandle>),
     Peer(Call),
 }
 
@@ -48,11 +48,11 @@ impl Node {
         from: Option<FrameSequence>,
         socket: &ClientSocket,
     ) -> Result<FrameReceiver, NodeError> {
-        self.require(Right::Read)?;
+        self.require(Permission::Read)?;
         let subscription = Subscription { session, include_solution, from };
         let source = self.find_source(subscription).await?;
-        let (listener, frames) = self.channel(socket)?;
-        self.attach(source, subscription, listener).await?;
+        let (subscriber, frames) = self.subscriber_channel(socket)?;
+        self.attach(source, subscription, subscriber).await?;
         Ok(self.with_resumption(frames, subscription))
     }
 
@@ -62,36 +62,36 @@ impl Node {
         frames: FrameReceiver,
         subscription: Subscription,
     ) -> FrameReceiver {
-        let Some(relay) = self.parts.relay.clone() else { return frames };
+        let Some(relay) = self.inner.relay.clone() else { return frames };
         // Within a stream, the `restored` frame reports lost updates.
-        let (node, waited_for) = (self.at_least(None), relay.draining.hold());
-        let resume = move |position, listener| {
-            let _as_long_as_the_stream = &waited_for;
-            let (node, own) = (node.clone(), Arc::clone(&relay));
+        let (node, drain_guard) = (self.at_least(None), relay.draining.guard());
+        let resume = move |position, subscriber| {
+            let _drain_guard = &drain_guard;
+            let (node, task_relay) = (node.clone(), Arc::clone(&relay));
             relay.spawner.spawn(move || async move {
-                node.resume(&own, subscription, position, listener).await
+                node.resume(&task_relay, subscription, position, subscriber).await
             });
         };
-        frames.resumed_by(Position::before(subscription.from), resume)
+        frames.with_resume(StreamPosition::starting_at(subscription.from), resume)
     }
 
-    async fn find_source(&self, subscription: Subscription) -> Result<Source, NodeError> {
+    async fn find_source(&self, subscription: Subscription) -> Result<FrameSource, NodeError> {
         let session = subscription.session;
-        let here = async || self.find_reached(session).await.map(Source::Here);
-        let Some(relay) = &self.parts.relay else { return here().await };
-        let mut search = Search::new(self, relay, session);
+        let local = async || self.find_at_version(session).await.map(FrameSource::Local);
+        let Some(relay) = &self.inner.relay else { return local().await };
+        let mut lookup = OwnerLookup::new(self, relay, session);
         loop {
-            let found = match search.owner().await {
-                Ok(Owner::ThisNode) => here().await.map_err(Failure::Here),
+            let found = match lookup.owner().await {
+                Ok(Owner::ThisNode) => local().await.map_err(RelayError::Local),
                 Ok(Owner::Peer(peer)) => {
-                    let called = self.call(relay, peer, Task::Follow(subscription));
-                    relay.unless_draining(called).await.map(|(_, call)| Source::Peer(call))
+                    let request = self.call(relay, peer, Operation::Subscribe(subscription));
+                    relay.unless_draining(request).await.map(|(_, call)| FrameSource::Peer(call))
                 }
                 Err(failure) => Err(failure),
             };
             match found {
                 Ok(source) => return Ok(source),
-                Err(failure) => search.go_on_after(failure).await?,
+                Err(failure) => lookup.retry_after(failure).await?,
             }
         }
     }
@@ -99,21 +99,21 @@ impl Node {
     /// Begins a stretch.
     pub(super) async fn attach(
         &self,
-        source: Source,
+        source: FrameSource,
         subscription: Subscription,
-        listener: FrameSender,
+        subscriber: FrameSender,
     ) -> Result<(), NodeError> {
         let Subscription { session, include_solution, from } = subscription;
         match source {
-            Source::Here(handle) => {
-                handle.subscribe.send(Subscribe { listener, include_solution, from }).await?
+            FrameSource::Local(handle) => {
+                handle.subscribe.send(Subscribe { subscriber, include_solution, from }).await?
             }
-            Source::Peer(call) => {
-                let relay = self.parts.relay.as_ref().expect("only a relay makes calls");
-                let own = Arc::clone(relay);
-                relay
-                    .spawner
-                    .spawn(move || async move { own.serve_stretch(session, call, listener).await });
+            FrameSource::Peer(call) => {
+                let relay = self.inner.relay.as_ref().expect("only a relay makes calls");
+                let task_relay = Arc::clone(relay);
+                relay.spawner.spawn(move || async move {
+                    task_relay.serve_segment(session, call, subscriber).await
+                });
             }
         }
         Ok(())
@@ -123,83 +123,83 @@ impl Node {
     async fn resume(
         &self,
         relay: &Relay,
-        first: Subscription,
-        position: Position,
-        listener: FrameSender,
+        original: Subscription,
+        position: StreamPosition,
+        subscriber: FrameSender,
     ) {
-        let environment = &self.parts.environment;
-        let is_late = environment.makes(Mistake::RelaysOneTooLate);
+        let environment = &self.inner.environment;
+        let is_late = environment.has_seeded_bug(SeededBug::RelaysOneTooLate);
         let from = position.next.map(|next| if is_late { next.next() } else { next });
-        let (subscription, watch) = (Subscription { from, ..first }, listener.watch());
+        let (subscription, watch) = (Subscription { from, ..original }, subscriber.monitor());
         let resumed = async {
             let reason = loop {
                 match self.find_source(subscription).await {
                     // If that fails, the listener is dropped, and asks again.
-                    Ok(source) => return drop(self.attach(source, subscription, listener).await),
-                    Err(NodeError::UnknownSession(_) | NodeError::NotRestored { .. }) => {
+                    Ok(source) => return drop(self.attach(source, subscription, subscriber).await),
+                    Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) => {
                         break EndReason::Lost;
                     }
-                    Err(NodeError::Elsewhere { .. }) => break EndReason::Moved,
-                    Err(NodeError::Refused(OpenRefused::Overloaded(it))) if it.is_lasting() => {
+                    Err(NodeError::OwnedElsewhere { .. }) => break EndReason::Moved,
+                    Err(NodeError::Rejected(OpenError::Overloaded(it))) if it.is_permanent() => {
                         break EndReason::MemoryBudget;
                     }
                     Err(_) if relay.is_draining() => break EndReason::Draining,
-                    Err(_) => relay.clock().sleep(relay.endpoint.lease / 10).await,
+                    Err(_) => relay.clock().sleep(relay.link_context.lease / 10).await,
                 }
             };
-            let end = position.end(first.session, reason, environment.clock.wall());
-            listener.end_with(end, environment.node);
+            let end = position.end_frame(original.session, reason, environment.clock.wall());
+            subscriber.end_with(end, environment.node);
         };
-        first_of(resumed, async { _ = watch.has_left().await }).await;
+        race(resumed, async { _ = watch.closed().await }).await;
     }
 }
 
 impl Relay {
     /// Passes frames on, and gives up a listener that takes nothing for too long. The owner cannot see its socket.
-    async fn serve_stretch(&self, session: SessionId, mut call: Call, listener: FrameSender) {
-        let (environment, watch) = (&self.endpoint.environment, listener.watch());
-        let passed_on = async {
-            let passed_on = async {
-                self.pass_on(session, &mut call, listener).await;
+    async fn serve_segment(&self, session: SessionId, mut call: Call, subscriber: FrameSender) {
+        let (environment, watch) = (&self.link_context.environment, subscriber.monitor());
+        let forwarding = async {
+            let forwarding = async {
+                self.forward_frames(session, &mut call, subscriber).await;
                 Ok(())
             };
             // The listener asks for the next stretch, and learns then that this node drains.
-            let _ = self.unless_draining(passed_on).await;
+            let _ = self.unless_draining(forwarding).await;
             call.detach();
             pending().await
         };
         let cause =
-            first_of(passed_on, until_it_has_gone(&watch, environment, self.config.stall_timeout))
+            race(forwarding, wait_for_disconnect(&watch, environment, self.config.stall_timeout))
                 .await;
-        if cause == SubscriberLeft::Stalled {
+        if cause == LeaveReason::Stalled {
             let subscription = SubscriptionId::RELAYED;
             environment.recorder.record(Event::SubscriberLeft { session, subscription, cause });
         }
     }
 
-    async fn pass_on(&self, session: SessionId, call: &mut Call, listener: FrameSender) {
-        let environment = &self.endpoint.environment;
+    async fn forward_frames(&self, session: SessionId, call: &mut Call, subscriber: FrameSender) {
+        let environment = &self.link_context.environment;
         loop {
             let mut batch = match call.reply().await {
-                Ok(Ok(Answer::Frames(frames))) => {
-                    FrameBatch(Announcement::each_of(&frames).collect())
+                Ok(Ok(Response::Frames(frames))) => {
+                    FrameBatch(PublishedFrames::batches(&frames).collect())
                 }
                 // The next stretch would break off at the same frame, so there is no hurry.
-                Ok(_) | Err(LinkFault::Broken(_)) => {
-                    return self.clock().sleep(self.endpoint.lease).await;
+                Ok(_) | Err(LinkError::Malformed(_)) => {
+                    return self.clock().sleep(self.link_context.lease).await;
                 }
-                Err(_) => return self.forget_owner(session),
+                Err(_) => return self.invalidate_route(session),
             };
             let is_last = batch.is_last();
-            if !environment.makes(Mistake::PassesDrainingOn) {
+            if !environment.has_seeded_bug(SeededBug::PropagatesDrain) {
                 batch.drop_end(EndReason::Draining);
             }
-            listener.begin_with(batch.0, environment.node);
+            subscriber.replay(batch.0, environment.node);
             if is_last {
                 return;
             }
-            listener.taken().await;
-            call.ask_for_more();
+            subscriber.drained().await;
+            call.request_more();
         }
     }
 }

@@ -5,20 +5,20 @@
 
 use crate::ids::SessionId;
 use crate::node::Node;
-use crate::node::relay::search::{Owner, Search};
-use crate::node::relay::{Failure, Relay};
-use crate::protocol::costs::Reach;
-use crate::runtime::mistake::Mistake;
-use crate::session::messages::CostVerdicts;
-use crate::session::solve::{CostVerdict, SourcedDelta};
-use crate::swarm::message::{Answer, Question};
+use crate::node::relay::owner_lookup::{Owner, OwnerLookup};
+use crate::node::relay::{Relay, RelayError};
+use crate::protocol::costs::Propagation;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::session::messages::UpdateVerdicts;
+use crate::session::solve::{SourcedUpdate, UpdateVerdict};
+use crate::swarm::message::{Query, Response};
 use crate::swarm::node_error::NodeError;
 
 /// Updates, and the verdicts of those that are not sent any more.
-struct Batch(Vec<(SourcedDelta, Option<CostVerdict>)>);
+struct Batch(Vec<(SourcedUpdate, Option<UpdateVerdict>)>);
 
 impl Batch {
-    fn undecided(&self) -> Vec<SourcedDelta> {
+    fn undecided(&self) -> Vec<SourcedUpdate> {
         self.0
             .iter()
             .filter(|(_, verdict)| verdict.is_none())
@@ -26,30 +26,29 @@ impl Batch {
             .collect()
     }
 
-    /// Gives this verdict to the undecided updates that `is_meant` picks. Tells whether that was the last of them.
-    fn decide(&mut self, verdict: &CostVerdict, is_meant: fn(&SourcedDelta) -> bool) -> bool {
-        for (_, own) in self.0.iter_mut().filter(|(update, _)| is_meant(update)) {
-            own.get_or_insert_with(|| verdict.clone());
+    /// Gives this verdict to the undecided updates that `predicate` picks. Tells whether that was the last of them.
+    fn decide(&mut self, verdict: &UpdateVerdict, predicate: fn(&SourcedUpdate) -> bool) -> bool {
+        for (_, slot) in self.0.iter_mut().filter(|(update, _)| predicate(update)) {
+            slot.get_or_insert_with(|| verdict.clone());
         }
         !self.0.is_empty() && self.0.iter().all(|(_, verdict)| verdict.is_some())
     }
 
     /// The node that was taken for the owner has not answered as one.
-    fn forget_owner(&mut self) {
+    fn clear_redirects(&mut self) {
         for (_, verdict) in &mut self.0 {
-            verdict.take_if(|it| matches!(it, CostVerdict::Elsewhere(..)));
+            verdict.take_if(|it| matches!(it, UpdateVerdict::OwnedElsewhere(..)));
         }
     }
 
     /// One verdict for each update. The outcome is unknown of those for which the owner has given none.
-    fn verdicts(self, of_owner: Option<CostVerdicts>) -> CostVerdicts {
-        let standing = of_owner.as_ref().and_then(|it| it.standing);
-        let mut given = of_owner.into_iter().flat_map(|it| it.verdicts);
-        let verdicts = self
-            .0
-            .into_iter()
-            .map(|(_, own)| own.or_else(|| given.next()).unwrap_or(CostVerdict::OutcomeUnknown));
-        CostVerdicts { verdicts: verdicts.collect(), standing }
+    fn into_verdicts(self, from_owner: Option<UpdateVerdicts>) -> UpdateVerdicts {
+        let persistence = from_owner.as_ref().and_then(|it| it.persistence);
+        let mut owner_verdicts = from_owner.into_iter().flat_map(|it| it.verdicts);
+        let into_verdicts = self.0.into_iter().map(|(_, slot)| {
+            slot.or_else(|| owner_verdicts.next()).unwrap_or(UpdateVerdict::OutcomeUnknown)
+        });
+        UpdateVerdicts { verdicts: into_verdicts.collect(), persistence }
     }
 }
 
@@ -58,43 +57,43 @@ impl Node {
         &self,
         relay: &Relay,
         session: SessionId,
-        updates: Vec<SourcedDelta>,
-    ) -> Result<CostVerdicts, NodeError> {
+        updates: Vec<SourcedUpdate>,
+    ) -> Result<UpdateVerdicts, NodeError> {
         let mut batch = Batch(updates.into_iter().map(|update| (update, None)).collect());
-        let mut search = Search::new(self, relay, session);
+        let mut lookup = OwnerLookup::new(self, relay, session);
         loop {
-            batch.forget_owner();
-            let answered = match search.owner().await {
+            batch.clear_redirects();
+            let result = match lookup.owner().await {
                 Ok(owner) => {
                     if let Owner::Peer(peer) = owner {
                         // The owner is asked even if nothing is left: the session may not be there for this caller.
-                        batch.decide(&CostVerdict::Elsewhere(session, peer.address), |it| {
-                            it.reach == Reach::ThisNode
+                        batch.decide(&UpdateVerdict::OwnedElsewhere(session, peer.address), |it| {
+                            it.propagation == Propagation::LocalOnly
                         });
                     }
-                    self.ask_owner(relay, owner, session, Question::Costs(batch.undecided())).await
+                    self.query_owner(relay, owner, session, Query::Update(batch.undecided())).await
                 }
                 Err(failure) => Err(failure),
             };
-            let failure = match answered {
-                Ok(Answer::Verdicts(verdicts)) => return Ok(batch.verdicts(Some(verdicts))),
-                Ok(_) => return Ok(batch.verdicts(None)),
+            let failure = match result {
+                Ok(Response::Verdicts(verdicts)) => return Ok(batch.into_verdicts(Some(verdicts))),
+                Ok(_) => return Ok(batch.into_verdicts(None)),
                 // The session has gone without a word, or the word did not fit a message.
-                Err(Failure::There(peer, NodeError::Stopped | NodeError::NotRelayed)) => {
-                    Failure::Unanswered(peer)
+                Err(RelayError::Remote(peer, NodeError::Stopped | NodeError::RelayFailed)) => {
+                    RelayError::NoResponse(peer)
                 }
                 Err(failure) => failure,
             };
-            if matches!(failure, Failure::Unanswered(_))
-                && !self.parts.environment.makes(Mistake::RepeatsUnnamedUpdates)
-                && batch.decide(&CostVerdict::OutcomeUnknown, |it| it.source.is_none())
+            if matches!(failure, RelayError::NoResponse(_))
+                && !self.inner.environment.has_seeded_bug(SeededBug::RetriesUnkeyedUpdates)
+                && batch.decide(&UpdateVerdict::OutcomeUnknown, |it| it.source.is_none())
             {
-                return Ok(batch.verdicts(None));
+                return Ok(batch.into_verdicts(None));
             }
-            match search.go_on_after(failure).await {
+            match lookup.retry_after(failure).await {
                 Ok(()) => {}
                 // An error would say that nothing was applied.
-                Err(_) if search.has_lost_an_answer() => return Ok(batch.verdicts(None)),
+                Err(_) if lookup.has_lost_response() => return Ok(batch.into_verdicts(None)),
                 Err(error) => return Err(error),
             }
         }

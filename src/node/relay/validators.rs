@@ -14,34 +14,34 @@ use tokio::sync::oneshot;
 use super::Relay;
 use crate::ids::{PublicKey, SessionId};
 use crate::node::{Node, Placement};
-use crate::policy::access::{Caller, Right};
-use crate::protocol::certificate::Signed;
+use crate::policy::access::{Caller, Permission};
+use crate::protocol::certificate::ValidatorSignature;
 use crate::protocol::certification::{Contradiction, ValidatorStatus};
 use crate::protocol::keys::Hex;
-use crate::protocol::validators::Validator;
+use crate::protocol::validators::ValidatorInfo;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
-use crate::runtime::keys::Keys;
+use crate::runtime::keyring::Keyring;
 use crate::runtime::storage::{Contact, Peer};
-use crate::swarm::consensus_coordinator::Surroundings;
-use crate::swarm::duty::{Duty, Testimony};
+use crate::swarm::consensus_coordinator::CoordinatorContext;
 use crate::swarm::evidence::Evidence;
-use crate::swarm::message::{Answer, Request, Task};
-use crate::swarm::witness::{Summon, Witness};
-use crate::swarm::witness_link::AskWitness;
+use crate::swarm::message::{Operation, Request, Response};
+use crate::swarm::validator::{Validator, ValidatorCall};
+use crate::swarm::validator_link::CallValidator;
+use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// What a node knows of the validators.
-pub(super) struct Validation {
-    keys: Arc<Keys>,
+pub(super) struct ValidatorRegistry {
+    keys: Arc<Keyring>,
     evidence: Evidence,
     /// Where it is one of them.
-    witness: Option<Recipient<Summon>>,
+    local_validator: Option<Recipient<ValidatorCall>>,
     /// Nodes that have introduced themselves, each with its name if it is a validator.
-    introduced: Mutex<BTreeMap<PublicKey, Option<String>>>,
+    identities: Mutex<BTreeMap<PublicKey, Option<String>>>,
 }
 
-impl Validation {
+impl ValidatorRegistry {
     /// None where the node has no list.
     pub fn start(
         config: &NodeConfig,
@@ -50,129 +50,148 @@ impl Validation {
     ) -> Option<Self> {
         let (keys, evidence) =
             (environment.keys.clone()?, Evidence::new(environment.recorder.clone()));
-        let witness = keys.own.clone().map(|own| {
-            let witness = Witness::new(
+        let local_validator = keys.signer.clone().map(|signer| {
+            let local_validator = Validator::new(
                 environment.clone(),
                 config,
                 keys.validators.clone(),
-                own,
+                signer,
                 evidence.clone(),
             );
-            placement.place().start(|_| witness).recipient()
+            placement.executor().start(|_| local_validator).recipient()
         });
-        Some(Self { keys, evidence, witness, introduced: Mutex::default() })
+        Some(Self { keys, evidence, local_validator, identities: Mutex::default() })
     }
 
-    fn introduced(&self) -> MutexGuard<'_, BTreeMap<PublicKey, Option<String>>> {
-        self.introduced.lock().unwrap_or_else(PoisonError::into_inner)
+    fn identities(&self) -> MutexGuard<'_, BTreeMap<PublicKey, Option<String>>> {
+        self.identities.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn is_own(&self, name: &str) -> bool {
-        self.keys.own.as_ref().is_some_and(|own| own.name == name)
+    fn is_local(&self, name: &str) -> bool {
+        self.keys.signer.as_ref().is_some_and(|signer| signer.name == name)
     }
 
     /// What a validator signs whose links have this key.
-    fn introduction(&self, key: PublicKey) -> Vec<u8> {
+    fn identity_message(&self, key: PublicKey) -> Vec<u8> {
         [b"weir introduced 1\n".as_slice(), &self.keys.validators.digest().0, &key.0].concat()
     }
 }
 
 impl Relay {
     /// What the coordinators of this node need; none where it has no list.
-    pub fn for_coordinators(self: &Arc<Self>) -> Option<Surroundings> {
-        let (Validation { keys, evidence, .. }, relay) =
-            (self.validation.as_ref()?, Arc::clone(self));
-        let ask: AskWitness = Arc::new(move |validator, session, duty| {
+    pub fn coordinator_context(self: &Arc<Self>) -> Option<CoordinatorContext> {
+        let (ValidatorRegistry { keys, evidence, .. }, relay) =
+            (self.validator_registry.as_ref()?, Arc::clone(self));
+        let call_validator: CallValidator = Arc::new(move |validator, session, request| {
             let relay = Arc::clone(&relay);
-            Box::pin(async move { relay.ask_witness(validator, session, duty).await })
+            Box::pin(async move { relay.call_validator(validator, session, request).await })
         });
-        let environment = self.endpoint.environment.clone();
-        Some(Surroundings { environment, keys: Arc::clone(keys), evidence: evidence.clone(), ask })
+        let environment = self.link_context.environment.clone();
+        Some(CoordinatorContext {
+            environment,
+            keys: Arc::clone(keys),
+            evidence: evidence.clone(),
+            call_validator,
+        })
     }
 
     /// Proves that this node is a validator, if it is one.
-    pub(super) fn introduce(&self) -> Option<Signed> {
-        let (validation, own) = (self.validation.as_ref()?, self.store.health.swarm()?.own);
-        Some(validation.keys.own.as_ref()?.sign(&validation.introduction(own.key?)))
+    pub(super) fn sign_identity(&self) -> Option<ValidatorSignature> {
+        let (registry, own) =
+            (self.validator_registry.as_ref()?, self.store.health.membership()?.own);
+        Some(registry.keys.signer.as_ref()?.sign(&registry.identity_message(own.key?)))
     }
 
     /// Asks the witness of this node, if it has one.
-    pub(super) async fn summon(&self, session: SessionId, duty: Duty) -> Option<Testimony> {
-        let (answer, answered) = oneshot::channel();
-        self.validation.as_ref()?.witness.as_ref()?.do_send(Summon { session, duty, answer });
-        answered.await.ok()
+    pub(super) async fn call_local_validator(
+        &self,
+        session: SessionId,
+        request: ValidatorRequest,
+    ) -> Option<ValidatorReply> {
+        let (reply, response) = oneshot::channel();
+        self.validator_registry.as_ref()?.local_validator.as_ref()?.do_send(ValidatorCall {
+            session,
+            request,
+            reply,
+        });
+        response.await.ok()
     }
 
     /// Asks a node whether it is a validator, unless that is known.
-    pub(super) async fn get_to_know(&self, peer: Contact) {
-        let is_new = |validation: &&Validation| !validation.introduced().contains_key(&peer.key);
-        let Some(validation) = self.validation.as_ref().filter(is_new) else { return };
-        let answer =
-            self.clock().within(self.endpoint.lease, self.ask(peer, Task::Introduce)).await;
-        let Some(Some(Answer::Introduction(signed))) = answer else { return };
-        let message = validation.introduction(peer.key);
-        let claims = signed.is_some();
-        let proven = signed.filter(|it| {
-            validation.keys.validators.has_signed(&it.validator, &message, &it.signature)
-        });
-        let (others, mut introduced) = (self.others(), validation.introduced());
-        introduced.retain(|key, _| others.iter().any(|other| other.key == Some(*key)));
-        let is_false = claims && proven.is_none();
-        if introduced.insert(peer.key, proven.map(|signed| signed.validator)).is_none() && is_false
+    pub(super) async fn identify_peer(&self, peer: Contact) {
+        let is_new = |registry: &&ValidatorRegistry| !registry.identities().contains_key(&peer.key);
+        let Some(registry) = self.validator_registry.as_ref().filter(is_new) else { return };
+        let response = self
+            .clock()
+            .timeout(self.link_context.lease, self.request(peer, Operation::Identify))
+            .await;
+        let Some(Some(Response::Identity(signed))) = response else { return };
+        let message = registry.identity_message(peer.key);
+        let claims_validator = signed.is_some();
+        let verified = signed
+            .filter(|it| registry.keys.validators.verify(&it.validator, &message, &it.signature));
+        let (others, mut identities) = (self.other_nodes(), registry.identities());
+        identities.retain(|key, _| others.iter().any(|other| other.key == Some(*key)));
+        let is_impostor = claims_validator && verified.is_none();
+        if identities.insert(peer.key, verified.map(|signed| signed.validator)).is_none()
+            && is_impostor
         {
-            self.endpoint
+            self.link_context
                 .environment
                 .recorder
                 .record(Event::ValidatorUnverified { peer: peer.address.socket });
         }
     }
 
-    async fn ask_witness(
+    async fn call_validator(
         &self,
         validator: usize,
         session: SessionId,
-        duty: Duty,
-    ) -> Option<Testimony> {
-        let validation = self.validation.as_ref()?;
-        let name = &validation.keys.validators.all()[validator].name;
-        if validation.is_own(name) {
-            return self.summon(session, duty).await;
+        request: ValidatorRequest,
+    ) -> Option<ValidatorReply> {
+        let registry = self.validator_registry.as_ref()?;
+        let name = &registry.keys.validators.all()[validator].name;
+        if registry.is_local(name) {
+            return self.call_local_validator(session, request).await;
         }
-        if let Some(peer) = self.node_of(name) {
-            match self.ask(peer, Task::Witness(session, duty.clone())).await {
-                Some(Answer::Testimony(testimony)) => return Some(testimony),
+        if let Some(peer) = self.validator_contact(name) {
+            match self.request(peer, Operation::Validator(session, request.clone())).await {
+                Some(Response::Validator(reply)) => return Some(reply),
                 // It may have been started again. No duty does harm when it comes twice.
-                _ => validation.introduced().remove(&peer.key),
+                _ => registry.identities().remove(&peer.key),
             };
         }
-        match self.ask(self.look_for(name).await?, Task::Witness(session, duty)).await? {
-            Answer::Testimony(testimony) => Some(testimony),
+        match self
+            .request(self.discover_validator(name).await?, Operation::Validator(session, request))
+            .await?
+        {
+            Response::Validator(reply) => Some(reply),
             _ => None,
         }
     }
 
-    async fn look_for(&self, name: &str) -> Option<Contact> {
-        self.look_for_newcomers().await;
-        let mut asked: FuturesUnordered<_> = self
-            .others()
+    async fn discover_validator(&self, name: &str) -> Option<Contact> {
+        self.refresh_for_unknown_peer().await;
+        let mut requests: FuturesUnordered<_> = self
+            .other_nodes()
             .iter()
             .filter_map(Peer::contact)
-            .map(|peer| self.get_to_know(peer))
+            .map(|peer| self.identify_peer(peer))
             .collect();
-        while self.node_of(name).is_none() && asked.next().await.is_some() {}
-        self.node_of(name)
+        while self.validator_contact(name).is_none() && requests.next().await.is_some() {}
+        self.validator_contact(name)
     }
 
-    fn node_of(&self, name: &str) -> Option<Contact> {
-        let introduced = self.validation.as_ref()?.introduced();
+    fn validator_contact(&self, name: &str) -> Option<Contact> {
+        let identities = self.validator_registry.as_ref()?.identities();
         self.store.health.find_peer(|peer| {
-            peer.key.and_then(|key| introduced.get(&key)?.as_deref()) == Some(name)
+            peer.key.and_then(|key| identities.get(&key)?.as_deref()) == Some(name)
         })
     }
 
     /// Asks on behalf of no client.
-    async fn ask(&self, peer: Contact, task: Task) -> Option<Answer> {
-        let request = Request { caller: Caller::anybody(), hops: 1, at_least: None, task };
+    async fn request(&self, peer: Contact, operation: Operation) -> Option<Response> {
+        let request = Request { caller: Caller::anonymous(), hops: 1, at_least: None, operation };
         self.peers.call(peer, request).await.ok()?.reply().await.ok()?.ok()
     }
 }
@@ -180,31 +199,31 @@ impl Relay {
 impl Node {
     /// In the order of their list; none without one.
     pub fn validators(&self) -> Vec<ValidatorStatus> {
-        let Some((relay, validation)) = self.validation() else { return vec![] };
-        let describe = |Validator { name, public_key }: &Validator| {
-            let address = match validation.is_own(name) {
+        let Some((relay, registry)) = self.validator_registry() else { return vec![] };
+        let describe = |ValidatorInfo { name, public_key }: &ValidatorInfo| {
+            let address = match registry.is_local(name) {
                 true => relay.store.health.own_address(),
-                false => relay.node_of(name).map(|peer| peer.address),
+                false => relay.validator_contact(name).map(|peer| peer.address),
             };
             let (public_key, address) =
                 (Hex::from(*public_key).to_string(), address.map(|it| it.to_string()));
             ValidatorStatus { name: name.clone(), public_key, address }
         };
-        validation.keys.validators.all().iter().map(describe).collect()
+        registry.keys.validators.all().iter().map(describe).collect()
     }
 
     /// Validators that this node has caught. Their votes are for callers who may read the sessions of all tenants.
     pub fn contradictions(&self) -> Vec<Contradiction> {
         let mut cases =
-            self.validation().map_or_else(Vec::new, |(_, it)| it.evidence.contradictions());
-        if !(self.caller.sees_all() && self.caller.may(Right::Read)) {
+            self.validator_registry().map_or_else(Vec::new, |(_, it)| it.evidence.contradictions());
+        if !(self.caller.can_access_all() && self.caller.has_permission(Permission::Read)) {
             cases.iter_mut().for_each(|case| case.votes.clear());
         }
         cases
     }
 
-    fn validation(&self) -> Option<(&Relay, &Validation)> {
-        let relay = self.parts.relay.as_deref()?;
-        Some((relay, relay.validation.as_ref()?))
+    fn validator_registry(&self) -> Option<(&Relay, &ValidatorRegistry)> {
+        let relay = self.inner.relay.as_deref()?;
+        Some((relay, relay.validator_registry.as_ref()?))
     }
 }

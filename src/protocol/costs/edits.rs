@@ -3,42 +3,42 @@
 
 use weir_solver::{Change, Update};
 
-use crate::protocol::costs::EDITS_MAX;
-use crate::protocol::json::{Fault, JsonReader, Malformed};
-use crate::protocol::matrix::unknown_member;
+use crate::protocol::costs::MAX_EDITS;
+use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
+use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::warning::Warning;
 
-pub const DELTA_MEMBERS: [&str; 2] = ["indices", "values"];
-pub const RHS_MEMBERS: [&str; 3] = ["index", "old_value", "new_value"];
-pub const ENTRY_MEMBERS: [&str; 4] = ["row", "col", "old_value", "new_value"];
+pub const DELTA_FIELDS: [&str; 2] = ["indices", "values"];
+pub const RHS_FIELDS: [&str; 3] = ["index", "old_value", "new_value"];
+pub const ENTRY_FIELDS: [&str; 4] = ["row", "col", "old_value", "new_value"];
 
 /// Most warnings about one update.
-pub const WARNINGS_MAX: usize = 16;
+pub const MAX_WARNINGS: usize = 16;
 /// Rows and columns are numbered with 32 bits.
-const INDEX_MAX: u64 = u32::MAX as u64;
+const MAX_INDEX: u64 = u32::MAX as u64;
 
-const NUMBER: &str = "a number";
+const NUMBER_EXPECTED: &str = "a number";
 
 /// What has been read of an update's edits.
 #[derive(Default)]
 pub struct Edits {
-    seen: bool,
+    present: bool,
     /// Rows of `b`, and what is added to each.
     indices: Vec<u32>,
     values: Vec<f64>,
-    settings: Vec<(usize, f64, Option<f64>)>,
+    assignments: Vec<(usize, f64, Option<f64>)>,
     /// Settings of entries of `A`; the edits of `b` join them when all are there.
     delta: Update,
 }
 
 impl Edits {
     /// Whether there was a list of edits at all.
-    pub fn were_seen(&self) -> bool {
-        self.seen
+    pub fn is_present(&self) -> bool {
+        self.present
     }
 
     pub fn len(&self) -> usize {
-        self.indices.len() + self.settings.len() + self.delta.len()
+        self.indices.len() + self.assignments.len() + self.delta.len()
     }
 
     /// How many edits are additions to `b`; they come first.
@@ -52,11 +52,11 @@ impl Edits {
     }
 
     pub fn into_delta(self) -> Update {
-        let Self { seen: _, indices, values, settings, mut delta } = self;
+        let Self { present: _, indices, values, assignments, mut delta } = self;
         for (index, value) in indices.into_iter().zip(values) {
             delta.edit_rhs(index as usize, Change::Add(value), None);
         }
-        for (row, value, old_value) in settings {
+        for (row, value, old_value) in assignments {
             delta.edit_rhs(row, Change::Set(value), old_value);
         }
         delta
@@ -67,8 +67,8 @@ impl Edits {
         &mut self,
         reader: &mut JsonReader<'_>,
         warnings: &mut Vec<Warning>,
-    ) -> Result<(), Malformed> {
-        self.seen = true;
+    ) -> Result<(), SyntaxError> {
+        self.present = true;
         let (mut indices, mut values) = (None, None);
         let (mut indices_seen, mut values_seen) = (false, false);
         let is_object =
@@ -82,12 +82,12 @@ impl Edits {
                         values_seen = true;
                         values = reader.numbers()?;
                     }
-                    _ => ignore(warnings, reader, name, &DELTA_MEMBERS)?,
+                    _ => skip_unknown_field(warnings, reader, name, &DELTA_FIELDS)?,
                 }
                 Ok(())
             })?;
         if is_object {
-            missing(
+            report_missing(
                 reader,
                 &[
                     ("indices", !indices_seen, "an array of rows"),
@@ -101,7 +101,7 @@ impl Edits {
             let pointer = format!("{}/values", reader.pointer());
             let expected = format!("{} numbers, one for each index", indices.len());
             let found = format!("{} numbers", values.len());
-            reader.faults.push(Fault { pointer, expected, found });
+            reader.errors.push(FieldError { pointer, expected, found });
         }
         self.indices = indices.unwrap_or_default();
         self.values = values.unwrap_or_default();
@@ -113,25 +113,28 @@ impl Edits {
         &mut self,
         reader: &mut JsonReader<'_>,
         warnings: &mut Vec<Warning>,
-    ) -> Result<(), Malformed> {
-        self.seen = true;
-        let settings = &mut self.settings;
-        edits(reader, |reader| {
+    ) -> Result<(), SyntaxError> {
+        self.present = true;
+        let assignments = &mut self.assignments;
+        read_edits(reader, |reader| {
             let (mut index, mut old, mut new) = (None, None, None);
             reader.object("an object with `index` and `new_value`", |reader, name| {
                 match name {
-                    "index" => index = reader.integer(0..=INDEX_MAX)?,
-                    "old_value" => old = optional_number(reader)?,
+                    "index" => index = reader.integer(0..=MAX_INDEX)?,
+                    "old_value" => old = read_optional_number(reader)?,
                     "new_value" => new = reader.number()?,
-                    _ => ignore(warnings, reader, name, &RHS_MEMBERS)?,
+                    _ => skip_unknown_field(warnings, reader, name, &RHS_FIELDS)?,
                 }
                 Ok(())
             })?;
             match (index, new) {
-                (Some(index), Some(new)) => settings.push((index as usize, new, old)),
-                (index, new) => missing(
+                (Some(index), Some(new)) => assignments.push((index as usize, new, old)),
+                (index, new) => report_missing(
                     reader,
-                    &[("index", index.is_none(), "a row"), ("new_value", new.is_none(), NUMBER)],
+                    &[
+                        ("index", index.is_none(), "a row"),
+                        ("new_value", new.is_none(), NUMBER_EXPECTED),
+                    ],
                 ),
             }
             Ok(())
@@ -143,18 +146,18 @@ impl Edits {
         &mut self,
         reader: &mut JsonReader<'_>,
         warnings: &mut Vec<Warning>,
-    ) -> Result<(), Malformed> {
-        self.seen = true;
+    ) -> Result<(), SyntaxError> {
+        self.present = true;
         let delta = &mut self.delta;
-        edits(reader, |reader| {
+        read_edits(reader, |reader| {
             let (mut row, mut col, mut old, mut new) = (None, None, None, None);
             reader.object("an object with `row`, `col` and `new_value`", |reader, name| {
                 match name {
-                    "row" => row = reader.integer(0..=INDEX_MAX)?,
-                    "col" => col = reader.integer(0..=INDEX_MAX)?,
-                    "old_value" => old = optional_number(reader)?,
+                    "row" => row = reader.integer(0..=MAX_INDEX)?,
+                    "col" => col = reader.integer(0..=MAX_INDEX)?,
+                    "old_value" => old = read_optional_number(reader)?,
                     "new_value" => new = reader.number()?,
-                    _ => ignore(warnings, reader, name, &ENTRY_MEMBERS)?,
+                    _ => skip_unknown_field(warnings, reader, name, &ENTRY_FIELDS)?,
                 }
                 Ok(())
             })?;
@@ -162,12 +165,12 @@ impl Edits {
                 (Some(row), Some(col), Some(new)) => {
                     delta.edit_entry(row as usize, col as usize, Change::Set(new), old);
                 }
-                (row, col, new) => missing(
+                (row, col, new) => report_missing(
                     reader,
                     &[
                         ("row", row.is_none(), "a row"),
                         ("col", col.is_none(), "a column"),
-                        ("new_value", new.is_none(), NUMBER),
+                        ("new_value", new.is_none(), NUMBER_EXPECTED),
                     ],
                 ),
             }
@@ -177,50 +180,50 @@ impl Edits {
 }
 
 /// Skips a member that nobody reads, with a warning for the first ones.
-pub fn ignore(
+pub fn skip_unknown_field(
     warnings: &mut Vec<Warning>,
     reader: &mut JsonReader<'_>,
     name: &str,
     known: &[&'static str],
-) -> Result<(), Malformed> {
-    if warnings.len() < WARNINGS_MAX {
-        warnings.push(unknown_member(reader, name, known));
+) -> Result<(), SyntaxError> {
+    if warnings.len() < MAX_WARNINGS {
+        warnings.push(unknown_field_warning(reader, name, known));
     }
     reader.skip()
 }
 
 /// Reads an array of edits; those beyond the limit are a fault.
-fn edits(
+fn read_edits(
     reader: &mut JsonReader<'_>,
-    mut edit: impl FnMut(&mut JsonReader<'_>) -> Result<(), Malformed>,
-) -> Result<(), Malformed> {
-    let mut surplus = 0_usize;
+    mut read_edit: impl FnMut(&mut JsonReader<'_>) -> Result<(), SyntaxError>,
+) -> Result<(), SyntaxError> {
+    let mut excess = 0_usize;
     reader.array("an array of edits", |reader, index| {
-        if index < EDITS_MAX {
-            return edit(reader);
+        if index < MAX_EDITS {
+            return read_edit(reader);
         }
-        surplus += 1;
+        excess += 1;
         reader.skip()
     })?;
-    if surplus > 0 {
-        reader.fault(format!("at most {EDITS_MAX} edits"), format!("{surplus} more"));
+    if excess > 0 {
+        reader.push_error(format!("at most {MAX_EDITS} edits"), format!("{excess} more"));
     }
     Ok(())
 }
 
 /// Notes those members that are missing: name, whether it is, what it should be. A member that was there
 /// and wrong has its fault already.
-pub fn missing(reader: &mut JsonReader<'_>, members: &[(&str, bool, &str)]) {
-    for (name, _, expected) in members.iter().filter(|(_, is_missing, _)| *is_missing) {
+pub fn report_missing(reader: &mut JsonReader<'_>, fields: &[(&str, bool, &str)]) {
+    for (name, _, expected) in fields.iter().filter(|(_, is_missing, _)| *is_missing) {
         let pointer = format!("{}/{name}", reader.pointer());
-        if reader.faults.list().iter().any(|fault| fault.pointer == pointer) {
+        if reader.errors.list().iter().any(|error| error.pointer == pointer) {
             continue;
         }
         let (expected, found) = ((*expected).to_owned(), "nothing".to_owned());
-        reader.faults.push(Fault { pointer, expected, found });
+        reader.errors.push(FieldError { pointer, expected, found });
     }
 }
 
-fn optional_number(reader: &mut JsonReader<'_>) -> Result<Option<f64>, Malformed> {
+fn read_optional_number(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
     if reader.null()? { Ok(None) } else { reader.number() }
 }

@@ -4,13 +4,13 @@
 /// Splits pieces of a stream into lines, which are counted from 1; blank ones are counted and left out.
 #[derive(Debug)]
 pub struct LineBuffer {
-    bytes_max: usize,
+    max_bytes: usize,
     /// The beginning of a line whose end has not come.
-    begun: Vec<u8>,
+    partial: Vec<u8>,
     /// Whether the line that has begun is too long already: its bytes are dropped.
-    overflown: bool,
+    overflowed: bool,
     /// Lines that have ended.
-    ended: u64,
+    line_count: u64,
 }
 
 /// One line of a stream.
@@ -23,65 +23,65 @@ pub struct Line<'a> {
 }
 
 impl LineBuffer {
-    pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, begun: vec![], overflown: false, ended: 0 }
+    pub fn new(max_bytes: usize) -> Self {
+        Self { max_bytes, partial: vec![], overflowed: false, line_count: 0 }
     }
 
     /// Bytes that are kept of a line whose end has not come.
-    pub fn bytes_held(&self) -> usize {
-        self.begun.len()
+    pub fn buffered_bytes(&self) -> usize {
+        self.partial.len()
     }
 
     /// Takes the next piece and hands out the lines that end in it. A line within the piece is not copied.
-    pub fn feed(&mut self, piece: &[u8], mut line: impl FnMut(Line<'_>)) {
-        let mut rest = piece;
+    pub fn feed(&mut self, chunk: &[u8], mut on_line: impl FnMut(Line<'_>)) {
+        let mut rest = chunk;
         while let Some(end) = memchr::memchr(b'\n', rest) {
             let (text, after) = (&rest[..end], &rest[end + 1..]);
             rest = after;
-            if self.begun.is_empty() && !self.overflown {
-                self.ended += 1;
-                hand_out(self.ended, self.bytes_max, text, &mut line);
+            if self.partial.is_empty() && !self.overflowed {
+                self.line_count += 1;
+                emit(self.line_count, self.max_bytes, text, &mut on_line);
             } else {
-                self.keep(text);
-                self.finish(&mut line);
+                self.append_partial(text);
+                self.finish(&mut on_line);
             }
         }
-        self.keep(rest);
+        self.append_partial(rest);
     }
 
     /// Hands out the last line of the stream, if it has no newline.
-    pub fn finish(&mut self, mut line: impl FnMut(Line<'_>)) {
-        if self.begun.is_empty() && !self.overflown {
+    pub fn finish(&mut self, mut on_line: impl FnMut(Line<'_>)) {
+        if self.partial.is_empty() && !self.overflowed {
             return;
         }
-        self.ended += 1;
-        if self.overflown {
-            line(Line { number: self.ended, text: None });
+        self.line_count += 1;
+        if self.overflowed {
+            on_line(Line { number: self.line_count, text: None });
         } else {
-            hand_out(self.ended, self.bytes_max, &self.begun, &mut line);
+            emit(self.line_count, self.max_bytes, &self.partial, &mut on_line);
         }
-        self.overflown = false;
+        self.overflowed = false;
         // What a long line took is given back.
-        self.begun = vec![];
+        self.partial = vec![];
     }
 
-    fn keep(&mut self, text: &[u8]) {
+    fn append_partial(&mut self, text: &[u8]) {
         // One byte more than the limit may be a carriage return.
-        if self.overflown || self.begun.len() + text.len() > self.bytes_max + 1 {
-            self.overflown |= !text.is_empty();
-            self.begun = vec![];
+        if self.overflowed || self.partial.len() + text.len() > self.max_bytes + 1 {
+            self.overflowed |= !text.is_empty();
+            self.partial = vec![];
         } else {
-            self.begun.extend_from_slice(text);
+            self.partial.extend_from_slice(text);
         }
     }
 }
 
-fn hand_out(number: u64, bytes_max: usize, text: &[u8], line: &mut impl FnMut(Line<'_>)) {
+fn emit(number: u64, max_bytes: usize, text: &[u8], on_line: &mut impl FnMut(Line<'_>)) {
     let text = text.strip_suffix(b"\r").unwrap_or(text);
-    if text.len() > bytes_max {
-        line(Line { number, text: None });
+    if text.len() > max_bytes {
+        on_line(Line { number, text: None });
     } else if !text.trim_ascii().is_empty() {
-        line(Line { number, text: Some(text) });
+        on_line(Line { number, text: Some(text) });
     }
 }
 
@@ -91,31 +91,31 @@ mod tests {
 
     use super::*;
 
-    type Found = Vec<(u64, Option<String>)>;
+    type Lines = Vec<(u64, Option<String>)>;
 
-    fn lines(bytes_max: usize, pieces: &[&[u8]]) -> Found {
-        let (mut buffer, mut found) = (LineBuffer::new(bytes_max), vec![]);
-        let mut note = |line: Line<'_>| {
+    fn lines(max_bytes: usize, chunks: &[&[u8]]) -> Lines {
+        let (mut buffer, mut found) = (LineBuffer::new(max_bytes), vec![]);
+        let mut collect = |line: Line<'_>| {
             let text = line.text.map(|text| String::from_utf8_lossy(text).into_owned());
             found.push((line.number, text));
         };
-        pieces.iter().for_each(|piece| {
-            buffer.feed(piece, &mut note);
-            assert!(buffer.bytes_held() <= bytes_max + 1);
+        chunks.iter().for_each(|chunk| {
+            buffer.feed(chunk, &mut collect);
+            assert!(buffer.buffered_bytes() <= max_bytes + 1);
         });
-        buffer.finish(&mut note);
+        buffer.finish(&mut collect);
         found
     }
 
     #[test]
-    fn lines_are_counted_with_blank_ones_and_cut_where_they_end() {
+    fn line_numbers_include_blank_lines() {
         let found = lines(8, &[b"one\n\n  \r\ntwo\r\nth", b"r", b"ee\n", b"four"]);
         let expected = [(1, "one"), (4, "two"), (5, "three"), (6, "four")];
         assert_eq!(found, expected.map(|(number, text)| (number, Some(text.to_owned()))));
     }
 
     #[test]
-    fn a_line_that_is_too_long_is_named_and_the_next_is_read() {
+    fn overlong_line_is_reported_and_skipped() {
         let expected = vec![(1, None), (2, Some("short".to_owned())), (3, None)];
         assert_eq!(lines(5, &[b"too long\nshort\nlonger"]), expected);
         assert_eq!(lines(5, &[b"too", b" lo", b"ng", b"\nsho", b"rt\r", b"\nlonger"]), expected);
@@ -124,15 +124,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn where_a_stream_is_cut_changes_no_line(
+        fn lines_are_independent_of_chunk_boundaries(
             text in prop::collection::vec(prop::sample::select(b"ab\n\r ".to_vec()), 0..60),
-            cuts in prop::collection::vec(0usize..60, 0..6),
+            splits in prop::collection::vec(0usize..60, 0..6),
         ) {
-            let mut cuts: Vec<usize> = cuts.into_iter().map(|cut| cut.min(text.len())).collect();
-            cuts.extend([0, text.len()]);
-            cuts.sort_unstable();
-            let pieces: Vec<&[u8]> = cuts.windows(2).map(|cut| &text[cut[0]..cut[1]]).collect();
-            prop_assert_eq!(lines(5, &pieces), lines(5, &[&text]));
+            let mut splits: Vec<usize> = splits.into_iter().map(|split| split.min(text.len())).collect();
+            splits.extend([0, text.len()]);
+            splits.sort_unstable();
+            let chunks: Vec<&[u8]> = splits.windows(2).map(|split| &text[split[0]..split[1]]).collect();
+            prop_assert_eq!(lines(5, &chunks), lines(5, &[&text]));
         }
     }
 }

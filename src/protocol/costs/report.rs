@@ -7,21 +7,24 @@ use weir_solver::Update;
 
 use crate::ids::SessionId;
 use crate::policy::reports::{
-    AGENTS_MAX, AHEAD_MAX, CostFault, CostReport, REPORTED_MAX, ReportRefusal, ReportedEntry,
+    CostError, CostReport, MAX_AGENTS, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE, ReportError,
+    ReportedEntry,
 };
-use crate::protocol::costs::edits::{Edits, ignore, missing};
-use crate::protocol::costs::update::{microseconds_of, name_of, quoted, session_of};
+use crate::protocol::costs::edits::{Edits, report_missing, skip_unknown_field};
+use crate::protocol::costs::update::{
+    describe_string, parse_timestamp_micros, read_body_session, read_name,
+};
 use crate::protocol::costs::{
-    CostUpdate, EDITS_MAX, Reach, ReadUpdate, Receipt, Target, Unreadable,
+    CostUpdate, InvalidUpdate, MAX_EDITS, ParsedUpdate, Propagation, Receipt, Target,
 };
-use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
+use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::keys::Signature;
-use crate::protocol::options::not_acted_on;
+use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
 /// Members of a report that are read.
-pub const MEMBERS: [&str; 9] = [
+pub const FIELDS: [&str; 9] = [
     "type",
     "session_id",
     "node_id",
@@ -34,36 +37,36 @@ pub const MEMBERS: [&str; 9] = [
 ];
 /// The year 2255. A float holds every microsecond up to there. A time in a smaller unit is refused, because it would
 /// make all later reports of its agent look old.
-pub const MILLISECONDS_MAX: f64 = 9e12;
-const TYPE: &str = "the string \"cost_report\"";
-const TIME: &str = "milliseconds since 1970, or a time such as 2026-01-31T12:00:00Z";
+pub const MAX_TIMESTAMP_MS: f64 = 9e12;
+const TYPE_EXPECTED: &str = "the string \"cost_report\"";
+const TIME_EXPECTED: &str = "milliseconds since 1970, or a time such as 2026-01-31T12:00:00Z";
 
 /// What an agent signs for a report to this session. O(costs).
 pub fn signed_bytes(session: SessionId, report: &CostReport) -> Vec<u8> {
-    [b"weir cost report 1", &session.bits().to_be_bytes()[..], &report.content()].concat()
+    [b"weir cost report 1", &session.bits().to_be_bytes()[..], &report.signed_bytes()].concat()
 }
 
 /// Reads the object that is next as a report; see [`CostUpdate::read`].
 pub(super) fn read(
     reader: &mut JsonReader<'_>,
-    in_address: Option<SessionId>,
-) -> Result<ReadUpdate, Malformed> {
+    url_session: Option<SessionId>,
+) -> Result<ParsedUpdate, SyntaxError> {
     let report = CostReport { confidence: 1.0, ..CostReport::default() };
-    let mut members = Members { in_address, report, ..Members::default() };
-    reader.object("a report of costs", |reader, name| members.read(reader, name))?;
-    members.check(reader);
-    let Members { named, report, costs, warnings, .. } = members;
-    let (pointer, faults) = (reader.pointer().to_owned(), std::mem::take(&mut reader.faults));
+    let mut fields = Fields { url_session, report, ..Fields::default() };
+    reader.object("a report of costs", |reader, name| fields.read(reader, name))?;
+    fields.check(reader);
+    let Fields { body_session, report, costs, warnings, .. } = fields;
+    let (pointer, errors) = (reader.pointer().to_owned(), std::mem::take(&mut reader.errors));
     let receipt = Receipt {
-        session: named.filter(|_| in_address.is_none()),
+        session: body_session.filter(|_| url_session.is_none()),
         warnings,
         pointer,
         ..Receipt::default()
     };
-    let Some(session) = in_address.or(named).filter(|_| faults.is_empty()) else {
-        return Ok(Err(Unreadable::boxed(
+    let Some(session) = url_session.or(body_session).filter(|_| errors.is_empty()) else {
+        return Ok(Err(InvalidUpdate::boxed(
             receipt,
-            Problem::of_faults(ProblemKind::InvalidRequest, &faults),
+            Problem::from_field_errors(ProblemKind::InvalidRequest, &errors),
         )));
     };
     let report = Some(Box::new(CostReport { costs: costs.into_pairs(), ..report }));
@@ -72,41 +75,46 @@ pub(super) fn read(
         delta: Update::default(),
         report,
         source: None,
-        reach: Reach::Owner,
+        propagation: Propagation::ToOwner,
         receipt,
     }))
 }
 
 #[derive(Default)]
-struct Members {
-    in_address: Option<SessionId>,
-    named: Option<SessionId>,
+struct Fields {
+    url_session: Option<SessionId>,
+    body_session: Option<SessionId>,
     has_type: bool,
     report: CostReport,
     costs: Edits,
     warnings: Vec<Warning>,
 }
 
-impl Members {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+impl Fields {
+    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         match name {
             _ if reader.null()? => {}
             "type" => {
                 self.has_type = true;
-                if let Some(other) = reader.string(TYPE)?.filter(|text| text != "cost_report") {
-                    reader.fault(format!("{TYPE} beside `local_costs`"), quoted(&other));
+                if let Some(other) =
+                    reader.string(TYPE_EXPECTED)?.filter(|text| text != "cost_report")
+                {
+                    reader.push_error(
+                        format!("{TYPE_EXPECTED} beside `local_costs`"),
+                        describe_string(&other),
+                    );
                 }
             }
-            "session_id" => self.named = session_of(reader, self.in_address)?,
-            "node_id" => self.report.agent = name_of(reader)?.unwrap_or_default(),
-            "timestamp" => self.report.sent_at = time_of(reader)?,
+            "session_id" => self.body_session = read_body_session(reader, self.url_session)?,
+            "node_id" => self.report.agent = read_name(reader)?.unwrap_or_default(),
+            "timestamp" => self.report.sent_at = read_timestamp(reader)?,
             "local_costs" => self.costs.read_additions(reader, &mut self.warnings)?,
             "withdraw" => self.report.withdraws = reader.boolean()? == Some(true),
             "computation_confidence" => {
                 self.report.confidence = reader.number()?.unwrap_or_default()
             }
             "network_latency" => {
-                self.warnings.push(not_acted_on(reader));
+                self.warnings.push(unused_field_warning(reader));
                 reader.number()?;
             }
             "signature" => {
@@ -114,174 +122,193 @@ impl Members {
                 let Some(text) = reader.string(EXPECTED)? else { return Ok(()) };
                 match text.parse::<Signature>() {
                     Ok(signature) => self.report.signature = Some(signature.0.into()),
-                    Err(_) => reader.fault(EXPECTED, quoted(&text)),
+                    Err(_) => reader.push_error(EXPECTED, describe_string(&text)),
                 }
             }
-            "feed" => reader.wrong("nothing: a report goes to one session")?,
+            "feed" => reader.type_mismatch("nothing: a report goes to one session")?,
             "delta_costs" | "rhs_updates" | "matrix_updates" => {
-                reader.wrong("nothing: edits belong in a `cost_update`")?
+                reader.type_mismatch("nothing: edits belong in a `cost_update`")?
             }
-            _ => ignore(&mut self.warnings, reader, name, &MEMBERS)?,
+            _ => skip_unknown_field(&mut self.warnings, reader, name, &FIELDS)?,
         }
         Ok(())
     }
 
     fn check(&self, reader: &mut JsonReader<'_>) {
         let CostReport { agent, sent_at, withdraws, signature, .. } = &self.report;
-        let has_session = self.in_address.or(self.named).is_some();
-        missing(
+        let has_session = self.url_session.or(self.body_session).is_some();
+        report_missing(
             reader,
             &[
-                ("type", !self.has_type, TYPE),
+                ("type", !self.has_type, TYPE_EXPECTED),
                 ("session_id", !has_session, "the id of a session, here or in the address"),
                 ("node_id", agent.is_empty(), "the name of an agent"),
-                ("local_costs", !self.costs.were_seen() && !withdraws, "`indices` and `values`"),
+                ("local_costs", !self.costs.is_present() && !withdraws, "`indices` and `values`"),
                 ("timestamp", signature.is_some() && sent_at.is_none(), "the time that was signed"),
             ],
         );
-        if self.costs.len() > EDITS_MAX {
-            reader.fault(format!("at most {EDITS_MAX} costs"), self.costs.len().to_string());
+        if self.costs.len() > MAX_EDITS {
+            reader.push_error(format!("at most {MAX_EDITS} costs"), self.costs.len().to_string());
         }
     }
 }
 
 /// In microseconds.
-fn time_of(reader: &mut JsonReader<'_>) -> Result<Option<i64>, Malformed> {
+fn read_timestamp(reader: &mut JsonReader<'_>) -> Result<Option<i64>, SyntaxError> {
     let found = reader.describe()?;
-    let read = match reader.peek()? == Kind::Number {
+    let parsed = match reader.peek()? == ValueKind::Number {
         true => reader.number()?.map(|milliseconds| {
-            let is_time = (0.0..=MILLISECONDS_MAX).contains(&milliseconds);
-            is_time.then(|| (1_000.0 * milliseconds).round_ties_even() as i64)
+            let is_in_range = (0.0..=MAX_TIMESTAMP_MS).contains(&milliseconds);
+            is_in_range.then(|| (1_000.0 * milliseconds).round_ties_even() as i64)
         }),
-        false => reader.string(TIME)?.map(|text| microseconds_of(&text)),
+        false => reader.string(TIME_EXPECTED)?.map(|text| parse_timestamp_micros(&text)),
     };
-    if read == Some(None) {
-        reader.fault(TIME, found);
+    if parsed == Some(None) {
+        reader.push_error(TIME_EXPECTED, found);
     }
-    Ok(read.flatten())
+    Ok(parsed.flatten())
 }
 
 impl Receipt {
     /// The problem of a report that does not count, or of an update that edits reported entries.
-    pub fn report_refusal(&self, refusal: ReportRefusal) -> Problem {
-        let about = |kind, member: &str, expected: &str, found: String| {
-            self.problem(kind, [(format!("/{member}"), expected.to_owned(), found)])
+    pub fn report_problem(&self, error: ReportError) -> Problem {
+        let field_problem = |kind, field: &str, expected: &str, found: String| {
+            self.problem(kind, [(format!("/{field}"), expected.to_owned(), found)])
         };
-        match refusal {
-            ReportRefusal::Unchecked => {
+        match error {
+            ReportError::Unchecked => {
                 let detail =
                     "the store does not answer, so nobody knows whether this agent has joined";
                 Problem::new(ProblemKind::StoreUnavailable, detail)
                     .with_retry_after(Duration::from_secs(1))
             }
-            ReportRefusal::Stranger { agent } => about(
+            ReportError::UnknownAgent { agent } => field_problem(
                 ProblemKind::UnknownAgent,
                 "node_id",
                 "the name of an agent",
                 format!("`{agent}`"),
             )
-            .with_way_out(
+            .with_hint(
                 "join by `POST /api/v1/swarm/join`, and send the report again; \
                  where servers have `--agents`, ask the operator to add the agent to that file",
             ),
-            ReportRefusal::Impostor { is_signed } => {
+            ReportError::BadSignature { is_signed } => {
                 let expected = "the agent's signature of this report to this session";
                 let found = if is_signed { "another one" } else { "nothing" };
-                about(ProblemKind::InvalidSignature, "signature", expected, found.to_owned())
-                    .with_way_out("sign the report as /api/v1/docs#signed-reports shows")
+                field_problem(
+                    ProblemKind::InvalidSignature,
+                    "signature",
+                    expected,
+                    found.to_owned(),
+                )
+                .with_hint("sign the report as /api/v1/docs#signed-reports shows")
             }
-            ReportRefusal::Full { agents } => {
+            ReportError::TooManyAgents { agents } => {
                 let expected =
-                    format!("one of the session's {AGENTS_MAX} agents ({})", listed(&agents));
-                about(ProblemKind::TooManyAgents, "node_id", &expected, "one more".to_owned())
-                    .with_way_out("have one of them send a report with `\"withdraw\": true`")
+                    format!("one of the session's {MAX_AGENTS} agents ({})", quote_names(&agents));
+                field_problem(
+                    ProblemKind::TooManyAgents,
+                    "node_id",
+                    &expected,
+                    "one more".to_owned(),
+                )
+                .with_hint("have one of them send a report with `\"withdraw\": true`")
             }
-            ReportRefusal::SecondVoice { other } => {
+            ReportError::KeyInUse { other } => {
                 let found = format!("an agent whose key has reported as `{other}`");
-                about(ProblemKind::AgentConflict, "node_id", "one name for each key", found)
-                    .with_way_out("send a report with `\"withdraw\": true` under that name first")
+                field_problem(ProblemKind::AgentConflict, "node_id", "one name for each key", found)
+                    .with_hint("send a report with `\"withdraw\": true` under that name first")
             }
-            ReportRefusal::Outdated { latest, found } => {
+            ReportError::Outdated { latest, found } => {
                 let [latest, found] =
                     [latest, found].map(|time| format!("{} ms", time as f64 / 1e3));
                 let expected = format!("a time after {latest}, that of the agent's latest report");
-                about(ProblemKind::UpdateTooOld, "timestamp", &expected, found)
-                    .with_way_out("report the present values with a later `timestamp`")
+                field_problem(ProblemKind::UpdateTooOld, "timestamp", &expected, found)
+                    .with_hint("report the present values with a later `timestamp`")
             }
-            ReportRefusal::Ahead(by) => {
+            ReportError::ClockSkew(skew) => {
                 let expected =
-                    format!("a time at most {} s ahead of the server's", AHEAD_MAX.as_secs());
-                about(
+                    format!("a time at most {} s ahead of the server's", MAX_CLOCK_SKEW.as_secs());
+                field_problem(
                     ProblemKind::InvalidRequest,
                     "timestamp",
                     &expected,
-                    format!("one {} s ahead", by.as_secs()),
+                    format!("one {} s ahead", skew.as_secs()),
                 )
-                .with_way_out("set the clock of the agent")
+                .with_hint("set the clock of the agent")
             }
-            ReportRefusal::Confidence(found) => about(
+            ReportError::Confidence(found) => field_problem(
                 ProblemKind::InvalidRequest,
                 "computation_confidence",
                 "a number from 0 to 1",
                 format!("{found:?}"),
             ),
-            ReportRefusal::Costs(faults) => {
-                self.problem(ProblemKind::InvalidCosts, faults.into_iter().map(of_cost))
+            ReportError::Costs(errors) => {
+                self.problem(ProblemKind::InvalidCosts, errors.into_iter().map(cost_error))
             }
-            ReportRefusal::Reported(entries) => self
+            ReportError::Reported(entries) => self
                 .problem(
                     ProblemKind::ReportedCosts,
-                    entries.into_iter().map(|it| self.of_entry(it)),
+                    entries.into_iter().map(|it| self.reported_entry_error(it)),
                 )
-                .with_way_out(
+                .with_hint(
                     "send a `cost_report`, or have these agents send one with `\"withdraw\": true`",
                 ),
         }
     }
 
-    fn of_entry(&self, ReportedEntry { edit, row, agents }: ReportedEntry) -> MemberFault {
-        let member = match edit.checked_sub(self.additions) {
+    fn reported_entry_error(
+        &self,
+        ReportedEntry { edit, row, agents }: ReportedEntry,
+    ) -> RelativeFieldError {
+        let field = match edit.checked_sub(self.additions) {
             None => format!("/delta_costs/indices/{edit}"),
-            Some(at) => format!("/rhs_updates/{at}/index"),
+            Some(index) => format!("/rhs_updates/{index}/index"),
         };
         (
-            member,
+            field,
             "an entry that no agent reports".to_owned(),
-            format!("entry {row}, reported by {}", listed(&agents)),
+            format!("entry {row}, reported by {}", quote_names(&agents)),
         )
     }
 
     fn problem(
         &self,
         kind: ProblemKind,
-        members: impl IntoIterator<Item = MemberFault>,
+        fields: impl IntoIterator<Item = RelativeFieldError>,
     ) -> Problem {
-        let mut faults = Faults::default();
-        for (member, expected, found) in members {
-            faults.push(Fault { pointer: format!("{}{member}", self.pointer), expected, found });
+        let mut errors = FieldErrors::default();
+        for (field, expected, found) in fields {
+            errors.push(FieldError {
+                pointer: format!("{}{field}", self.pointer),
+                expected,
+                found,
+            });
         }
-        Problem::of_faults(kind, &faults)
+        Problem::from_field_errors(kind, &errors)
     }
 }
 
 /// A pointer within a report or an update, what was expected there, and what was found.
-type MemberFault = (String, String, String);
+type RelativeFieldError = (String, String, String);
 
-fn of_cost((at, fault): (usize, CostFault)) -> MemberFault {
-    let (list, expected, found) = match fault {
-        CostFault::OutOfRange { row, order } => {
+fn cost_error((index, error): (usize, CostError)) -> RelativeFieldError {
+    let (list, expected, found) = match error {
+        CostError::OutOfRange { row, order } => {
             ("indices", format!("a row below {order}"), row.to_string())
         }
-        CostFault::Repeated { row } => {
+        CostError::Duplicate { row } => {
             ("indices", "each row once".to_owned(), format!("{row} again"))
         }
-        CostFault::TooLarge { value } => {
-            ("values", format!("a magnitude of at most {REPORTED_MAX:e}"), format!("{value:e}"))
-        }
+        CostError::TooLarge { value } => (
+            "values",
+            format!("a magnitude of at most {MAX_REPORTED_VALUE:e}"),
+            format!("{value:e}"),
+        ),
     };
-    (format!("/local_costs/{list}/{at}"), expected, found)
+    (format!("/local_costs/{list}/{index}"), expected, found)
 }
 
-fn listed(agents: &[String]) -> String {
+fn quote_names(agents: &[String]) -> String {
     format!("`{}`", agents.join("`, `"))
 }

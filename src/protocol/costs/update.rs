@@ -5,16 +5,18 @@ use weir_solver::Update;
 
 use crate::ids::{FeedName, SessionId, UpdateKey, UpdateSource};
 use crate::policy::reports::CostReport;
-use crate::protocol::costs::edits::{Edits, ignore};
-use crate::protocol::costs::{EDITS_MAX, NAME_BYTES_MAX, ReadUpdate, Receipt, Unreadable, report};
-use crate::protocol::feeds::{FEED_EDITS_MAX, read_feed};
-use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
-use crate::protocol::options::not_acted_on;
+use crate::protocol::costs::edits::{Edits, skip_unknown_field};
+use crate::protocol::costs::{
+    InvalidUpdate, MAX_EDITS, MAX_NAME_BYTES, ParsedUpdate, Receipt, report,
+};
+use crate::protocol::feeds::{MAX_FEED_EDITS, read_feed};
+use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
+use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
 /// Members of an update that are read.
-pub const MEMBERS: [&str; 12] = [
+pub const FIELDS: [&str; 12] = [
     "type",
     "session_id",
     "feed",
@@ -28,7 +30,7 @@ pub const MEMBERS: [&str; 12] = [
     "propagation_depth",
     "computation_confidence",
 ];
-const TYPES: &str = "the string \"cost_update\" or \"cost_report\"";
+const TYPE_EXPECTED: &str = "the string \"cost_update\" or \"cost_report\"";
 
 /// A change of costs.
 #[derive(Debug, Clone, PartialEq)]
@@ -40,7 +42,7 @@ pub struct CostUpdate {
     pub report: Option<Box<CostReport>>,
     /// `None` where the update is not numbered: sent twice, it counts twice.
     pub source: Option<UpdateSource>,
-    pub reach: Reach,
+    pub propagation: Propagation,
     pub receipt: Receipt,
 }
 
@@ -54,48 +56,48 @@ pub enum Target {
 
 /// How far an update may travel.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Reach {
+pub enum Propagation {
     /// To the node that has its session, which is one hop at most.
     #[default]
-    Owner,
+    ToOwner,
     /// Its `propagation_depth` is 0.
-    ThisNode,
+    LocalOnly,
 }
 
 impl CostUpdate {
-    /// Reads the update that is next. `in_address` is the session that the address names, if it does; an
+    /// Reads the update that is next. `url_session` is the session that the address names, if it does; an
     /// update may name it again.
     ///
     /// # Errors
-    /// [`Malformed`] where the text is no JSON; else what is kept of the update, and all its faults, which
+    /// [`SyntaxError`] where the text is no JSON; else what is kept of the update, and all its faults, which
     /// are taken from the reader.
     pub fn read(
         reader: &mut JsonReader<'_>,
-        in_address: Option<SessionId>,
-    ) -> Result<ReadUpdate, Malformed> {
+        url_session: Option<SessionId>,
+    ) -> Result<ParsedUpdate, SyntaxError> {
         let pointer = reader.pointer().to_owned();
-        let beginning = reader.bytes_left();
-        let mut members = Members { in_address, ..Members::default() };
+        let start = reader.bytes_left();
+        let mut fields = Fields { url_session, ..Fields::default() };
         let is_object =
-            reader.object("an update of costs", |reader, name| members.read(reader, name))?;
-        let mut faults = std::mem::take(&mut reader.faults);
-        if members.is_report {
+            reader.object("an update of costs", |reader, name| fields.read(reader, name))?;
+        let mut errors = std::mem::take(&mut reader.errors);
+        if fields.is_report {
             // Its type may come last, and updates are not to pay for looking ahead.
-            reader.rewind(beginning);
-            return report::read(reader, in_address);
+            reader.rewind(start);
+            return report::read(reader, url_session);
         }
         if is_object {
-            members.check(&pointer, &mut faults);
+            fields.check(&pointer, &mut errors);
         }
-        Ok(members.into_update(pointer, &faults))
+        Ok(fields.into_update(pointer, &errors))
     }
 }
 
 /// What has been read of an update.
 #[derive(Default)]
-struct Members {
-    in_address: Option<SessionId>,
-    named: Option<SessionId>,
+struct Fields {
+    url_session: Option<SessionId>,
+    body_session: Option<SessionId>,
     session_seen: bool,
     feed: Option<FeedName>,
     feed_seen: bool,
@@ -107,20 +109,20 @@ struct Members {
     id: Option<String>,
     /// By the sender's clock; microseconds.
     sent_at: Option<i64>,
-    reach: Reach,
+    propagation: Propagation,
     warnings: Vec<Warning>,
 }
 
-impl Members {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
-        if reader.peek()? == Kind::Null && MEMBERS.contains(&name) {
+impl Fields {
+    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
+        if reader.peek()? == ValueKind::Null && FIELDS.contains(&name) {
             return reader.skip();
         }
         match name {
-            "type" => match reader.string(TYPES)?.as_deref() {
+            "type" => match reader.string(TYPE_EXPECTED)?.as_deref() {
                 None | Some("cost_update") => {}
                 Some("cost_report") => self.is_report = true,
-                Some(other) => reader.fault(TYPES, quoted(other)),
+                Some(other) => reader.push_error(TYPE_EXPECTED, describe_string(other)),
             },
             "local_costs" => {
                 self.is_report = true;
@@ -128,7 +130,7 @@ impl Members {
             }
             "session_id" => {
                 self.session_seen = true;
-                self.named = session_of(reader, self.in_address)?;
+                self.body_session = read_body_session(reader, self.url_session)?;
             }
             "feed" => (self.feed_seen, self.feed) = (true, read_feed(reader)?),
             "delta_costs" => self.edits.read_additions(reader, &mut self.warnings)?,
@@ -136,16 +138,16 @@ impl Members {
             "matrix_updates" => self.edits.read_matrix_updates(reader, &mut self.warnings)?,
             "source_node" => {
                 self.node_seen = true;
-                self.node = name_of(reader)?;
+                self.node = read_name(reader)?;
             }
-            "update_id" => self.id = name_of(reader)?,
+            "update_id" => self.id = read_name(reader)?,
             "sequence" => self.sequence = reader.integer(0..=u64::MAX)?,
-            "timestamp" if reader.peek()? == Kind::Number => {
+            "timestamp" if reader.peek()? == ValueKind::Number => {
                 self.sent_at = reader.number()?.map(|milliseconds| (1_000.0 * milliseconds) as i64);
             }
             "timestamp" => {
                 let text = reader.string("a time, as text or as a number")?;
-                self.sent_at = text.as_deref().and_then(microseconds_of);
+                self.sent_at = text.as_deref().and_then(parse_timestamp_micros);
                 if text.is_some() && self.sent_at.is_none() {
                     self.warnings.push(Warning {
                         pointer: reader.pointer().to_owned(),
@@ -155,65 +157,65 @@ impl Members {
             }
             "propagation_depth" => {
                 if reader.integer(0..=u64::from(u32::MAX))? == Some(0) {
-                    self.reach = Reach::ThisNode;
+                    self.propagation = Propagation::LocalOnly;
                 }
             }
             "computation_confidence" => {
-                self.warnings.push(not_acted_on(reader));
+                self.warnings.push(unused_field_warning(reader));
                 let confidence = reader.number()?;
-                if let Some(wrong) = confidence.filter(|value| !(0.0..=1.0).contains(value)) {
-                    reader.fault("a number from 0 to 1", wrong.to_string());
+                if let Some(invalid) = confidence.filter(|value| !(0.0..=1.0).contains(value)) {
+                    reader.push_error("a number from 0 to 1", invalid.to_string());
                 }
             }
-            _ => ignore(&mut self.warnings, reader, name, &MEMBERS)?,
+            _ => skip_unknown_field(&mut self.warnings, reader, name, &FIELDS)?,
         }
         Ok(())
     }
 
     /// What only the members together can show. `pointer` is the update's.
-    fn check(&self, pointer: &str, faults: &mut Faults) {
-        let mut fault = |member: &str, expected: &str, found: &str| {
-            faults.push(Fault {
-                pointer: format!("{pointer}{member}"),
+    fn check(&self, pointer: &str, errors: &mut FieldErrors) {
+        let mut push_error = |field: &str, expected: &str, found: &str| {
+            errors.push(FieldError {
+                pointer: format!("{pointer}{field}"),
                 expected: expected.to_owned(),
                 found: found.to_owned(),
             });
         };
-        let has_session = self.session_seen || self.in_address.is_some();
+        let has_session = self.session_seen || self.url_session.is_some();
         if self.feed_seen && has_session {
-            fault("/feed", "a feed or a session", "both");
+            push_error("/feed", "a feed or a session", "both");
         }
-        if self.feed_seen && self.reach == Reach::ThisNode {
-            fault("/propagation_depth", "1 or more: a feed reaches all servers", "0");
+        if self.feed_seen && self.propagation == Propagation::LocalOnly {
+            push_error("/propagation_depth", "1 or more: a feed reaches all servers", "0");
         }
         if !self.feed_seen && !has_session {
-            fault("/session_id", "the id of a session, here or in the address", "nothing");
+            push_error("/session_id", "the id of a session, here or in the address", "nothing");
         }
-        if !self.edits.were_seen() {
-            fault("", "`delta_costs`, `rhs_updates` or `matrix_updates`", "none of them");
+        if !self.edits.is_present() {
+            push_error("", "`delta_costs`, `rhs_updates` or `matrix_updates`", "none of them");
         }
-        let is_numbered = self.sequence.is_some() || self.id.is_some();
+        let is_keyed = self.sequence.is_some() || self.id.is_some();
         if self.sequence.is_some() && self.id.is_some() {
-            fault("/update_id", "`sequence` or `update_id`", "both");
+            push_error("/update_id", "`sequence` or `update_id`", "both");
         }
-        if is_numbered && !self.node_seen {
-            fault("/source_node", "who numbers its updates", "nothing");
+        if is_keyed && !self.node_seen {
+            push_error("/source_node", "who numbers its updates", "nothing");
         }
         let edits = self.edits.len();
-        let edits_max = if self.feed_seen { FEED_EDITS_MAX } else { EDITS_MAX };
-        if edits > edits_max {
-            fault("", &format!("at most {edits_max} edits"), &format!("{edits}"));
+        let max_edits = if self.feed_seen { MAX_FEED_EDITS } else { MAX_EDITS };
+        if edits > max_edits {
+            push_error("", &format!("at most {max_edits} edits"), &format!("{edits}"));
         }
     }
 
-    fn into_update(self, pointer: String, faults: &Faults) -> ReadUpdate {
-        let Self { in_address, named, edits, node, .. } = self;
+    fn into_update(self, pointer: String, errors: &FieldErrors) -> ParsedUpdate {
+        let Self { url_session, body_session, edits, node, .. } = self;
         let key = match (self.sequence, self.id) {
             (Some(sequence), _) => Some(UpdateKey::Sequence(sequence)),
             (None, id) => id.map(|id| UpdateKey::Id(id.into())),
         };
         let receipt = Receipt {
-            session: if in_address.is_none() { named } else { None },
+            session: if url_session.is_none() { body_session } else { None },
             feed: self.feed.clone(),
             key: key.clone(),
             warnings: self.warnings,
@@ -221,14 +223,15 @@ impl Members {
             pointer,
             additions: edits.additions(),
         };
-        let target = match in_address.or(named).map(Target::Session).or(self.feed.map(Target::Feed))
-        {
-            Some(target) if faults.is_empty() => target,
-            _ => {
-                let problem = Problem::of_faults(ProblemKind::InvalidRequest, faults);
-                return Err(Unreadable::boxed(receipt, problem));
-            }
-        };
+        let target =
+            match url_session.or(body_session).map(Target::Session).or(self.feed.map(Target::Feed))
+            {
+                Some(target) if errors.is_empty() => target,
+                _ => {
+                    let problem = Problem::from_field_errors(ProblemKind::InvalidRequest, errors);
+                    return Err(InvalidUpdate::boxed(receipt, problem));
+                }
+            };
         // Numbers are in order without a clock.
         let sent_at = self.sent_at.filter(|_| matches!(key, Some(UpdateKey::Id(_))));
         let source = node.zip(key).map(|(node, key)| UpdateSource { node, key, sent_at });
@@ -237,32 +240,32 @@ impl Members {
             delta: edits.into_delta(),
             report: None,
             source,
-            reach: self.reach,
+            propagation: self.propagation,
             receipt,
         })
     }
 }
 
 /// Reads `session_id`, which must not contradict the address.
-pub(super) fn session_of(
+pub(super) fn read_body_session(
     reader: &mut JsonReader<'_>,
-    in_address: Option<SessionId>,
-) -> Result<Option<SessionId>, Malformed> {
+    url_session: Option<SessionId>,
+) -> Result<Option<SessionId>, SyntaxError> {
     let Some(text) = reader.string("the id of a session")? else { return Ok(None) };
-    let named = text.parse().ok();
-    match (named, in_address) {
-        (None, _) => reader.fault("the id of a session, a UUID", quoted(&text)),
-        (Some(named), Some(session)) if named != session => {
+    let body_session = text.parse().ok();
+    match (body_session, url_session) {
+        (None, _) => reader.push_error("the id of a session, a UUID", describe_string(&text)),
+        (Some(body_session), Some(session)) if body_session != session => {
             let expected = format!("{session}, as in the address, or nothing");
-            reader.fault(expected, quoted(&text));
+            reader.push_error(expected, describe_string(&text));
         }
         (Some(_), _) => {}
     }
-    Ok(named)
+    Ok(body_session)
 }
 
 /// A time of RFC 3339, or one without a zone as if it was UTC. None for what else people write there.
-pub(super) fn microseconds_of(text: &str) -> Option<i64> {
+pub(super) fn parse_timestamp_micros(text: &str) -> Option<i64> {
     let with_zone = text.parse::<jiff::Timestamp>();
     let time = with_zone.or_else(|_| {
         let local: jiff::civil::DateTime = text.parse()?;
@@ -272,18 +275,18 @@ pub(super) fn microseconds_of(text: &str) -> Option<i64> {
 }
 
 /// A string in words, for a fault; a long one is cut.
-pub(super) fn quoted(text: &str) -> String {
+pub(super) fn describe_string(text: &str) -> String {
     format!("the string \"{}\"", text.chars().take(40).collect::<String>())
 }
 
 /// Reads a name that is kept as long as the session lives.
-pub fn name_of(reader: &mut JsonReader<'_>) -> Result<Option<String>, Malformed> {
+pub fn read_name(reader: &mut JsonReader<'_>) -> Result<Option<String>, SyntaxError> {
     let Some(text) = reader.string("a name")? else { return Ok(None) };
-    if (1..=NAME_BYTES_MAX).contains(&text.len()) {
+    if (1..=MAX_NAME_BYTES).contains(&text.len()) {
         return Ok(Some(text.into_owned()));
     }
     let found = format!("{} bytes", text.len());
-    reader.fault(format!("a name of 1 to {NAME_BYTES_MAX} bytes"), found);
+    reader.push_error(format!("a name of 1 to {MAX_NAME_BYTES} bytes"), found);
     Ok(None)
 }
 
@@ -293,7 +296,7 @@ mod tests {
     use weir_solver::Change;
 
     use super::*;
-    use crate::protocol::costs::edits::WARNINGS_MAX;
+    use crate::protocol::costs::edits::MAX_WARNINGS;
     use crate::protocol::costs::read_line;
 
     fn session() -> SessionId {
@@ -301,7 +304,7 @@ mod tests {
     }
 
     /// The plan's 2.2, with the id of a session.
-    const PLAN_2_2: &str = r#"{
+    const SPEC_EXAMPLE: &str = r#"{
         "type": "cost_update",
         "session_id": "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11",
         "timestamp": "2025-09-19T19:26:51.605Z",
@@ -322,7 +325,7 @@ mod tests {
         }"#;
 
     /// Reads `text` for the session of the address; pairs of pointer and what was expected.
-    fn faults(text: &str) -> Vec<(String, String)> {
+    fn field_errors(text: &str) -> Vec<(String, String)> {
         let problem = read_line(text.as_bytes(), Some(session())).unwrap_err().problem;
         let entry = |entry: &crate::protocol::problem::ProblemEntry| {
             (entry.pointer.clone(), entry.expected.clone().unwrap_or_default())
@@ -331,8 +334,8 @@ mod tests {
     }
 
     #[test]
-    fn the_plans_update_is_read_word_for_word() {
-        let update = read_line(PLAN_2_2.as_bytes(), None).unwrap();
+    fn parses_spec_example() {
+        let update = read_line(SPEC_EXAMPLE.as_bytes(), None).unwrap();
         let mut delta = Update::default();
         for (row, value) in [(100, 0.01), (205, -0.003), (1337, 0.007)] {
             delta.edit_rhs(row, Change::Add(value), None);
@@ -346,21 +349,21 @@ mod tests {
     }
 
     #[test]
-    fn additions_come_before_settings_wherever_they_are_written() {
+    fn additions_precede_assignments_in_any_field_order() {
         let additions = r#""delta_costs": {"indices": [2], "values": [1]}"#;
-        let settings = r#""rhs_updates": [{"index": 2, "old_value": 1, "new_value": 5}]"#;
+        let assignments = r#""rhs_updates": [{"index": 2, "old_value": 1, "new_value": 5}]"#;
         let read = |first: &str, second: &str| {
             read_line(format!("{{{first}, {second}}}").as_bytes(), Some(session())).unwrap()
         };
-        assert_eq!(read(additions, settings), read(settings, additions));
+        assert_eq!(read(additions, assignments), read(assignments, additions));
         let mut expected = Update::default();
         expected.edit_rhs(2, Change::Add(1.0), None);
         expected.edit_rhs(2, Change::Set(5.0), Some(1.0));
-        assert_eq!(read(settings, additions).delta, expected);
+        assert_eq!(read(assignments, additions).delta, expected);
     }
 
     #[test]
-    fn an_update_is_named_by_its_sender_and_a_number_or_an_id() {
+    fn idempotency_key_is_source_with_sequence_or_id() {
         let read = |name: &str| {
             let text = format!(r#"{{"matrix_updates": [], "source_node": "a", {name}}}"#);
             read_line(text.as_bytes(), Some(session())).unwrap().source
@@ -372,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_named_update_is_read_as_senders_write_it() {
+    fn accepts_common_timestamp_formats() {
         let read = |timestamp: &str| {
             let text = format!(
                 r#"{{"matrix_updates": [], "source_node": "a", "update_id": "7", "timestamp": {timestamp}}}"#
@@ -380,21 +383,21 @@ mod tests {
             read_line(text.as_bytes(), Some(session())).unwrap()
         };
         let sent_at = |timestamp: &str| read(timestamp).source.unwrap().sent_at;
-        for written in [
+        for timestamp in [
             r#""2025-09-19T19:26:51.605Z""#,
             r#""2025-09-19T21:26:51.605000+02:00""#,
             r#""2025-09-19 19:26:51.605""#,
             r#""2025-09-19t19:26:51.605z""#,
             "1758310011605",
         ] {
-            assert_eq!(sent_at(written), Some(1_758_310_011_605_000), "{written}");
+            assert_eq!(sent_at(timestamp), Some(1_758_310_011_605_000), "{timestamp}");
         }
         assert_eq!((sent_at(r#""yesterday""#), sent_at("null")), (None, None));
         assert_eq!(read(r#""yesterday""#).receipt.warnings[0].pointer, "/timestamp");
     }
 
     #[test]
-    fn each_fault_has_its_place() {
+    fn errors_have_json_pointers() {
         let cases: [(&str, &[&str]); 12] = [
             ("{}", &[""]),
             (r#"{"delta_costs": {"indices": [1, 2], "values": [1]}}"#, &["/delta_costs/values"]),
@@ -426,7 +429,7 @@ mod tests {
             (r#"{"matrix_updates": [], "propagation_depth": -1}"#, &["/propagation_depth"]),
         ];
         for (text, expected) in cases {
-            let found = faults(text);
+            let found = field_errors(text);
             let pointers: Vec<&str> = found.iter().map(|(pointer, _)| pointer.as_str()).collect();
             assert_eq!(pointers, expected, "{text}: {found:?}");
         }
@@ -437,18 +440,18 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_kept_are_short() {
+    fn source_node_length_is_limited() {
         let text = |bytes: usize| {
             let name = "n".repeat(bytes);
             format!(r#"{{"matrix_updates": [], "source_node": "{name}", "sequence": 1}}"#)
         };
-        assert!(read_line(text(NAME_BYTES_MAX).as_bytes(), Some(session())).is_ok());
-        assert_eq!(faults(&text(NAME_BYTES_MAX + 1))[0].0, "/source_node");
-        assert_eq!(faults(&text(0))[0].0, "/source_node");
+        assert!(read_line(text(MAX_NAME_BYTES).as_bytes(), Some(session())).is_ok());
+        assert_eq!(field_errors(&text(MAX_NAME_BYTES + 1))[0].0, "/source_node");
+        assert_eq!(field_errors(&text(0))[0].0, "/source_node");
     }
 
     #[test]
-    fn unknown_members_are_warned_of_with_a_hint_but_not_without_end() {
+    fn unknown_fields_give_bounded_warnings_with_hints() {
         let text = r#"{"matrix_update": 1, "delta_costs": {"indices": [], "values": [], "x": 1}}"#;
         let update = read_line(text.as_bytes(), Some(session())).unwrap();
         let warnings = update.receipt.warnings;
@@ -458,27 +461,27 @@ mod tests {
         let edits = vec![r#"{"row": 0, "col": 0, "new_value": 1, "why": 2}"#; 100].join(",");
         let text = format!(r#"{{"matrix_updates": [{edits}]}}"#);
         let update = read_line(text.as_bytes(), Some(session())).unwrap();
-        assert_eq!(update.receipt.warnings.len(), WARNINGS_MAX);
+        assert_eq!(update.receipt.warnings.len(), MAX_WARNINGS);
         assert_eq!(update.delta.len(), 100);
     }
 
     /// The JSON of a delta whose additions come before its settings.
-    fn written(delta: &Update) -> String {
-        let (mut indices, mut values, mut settings) = (vec![], vec![], vec![]);
+    fn to_json(delta: &Update) -> String {
+        let (mut indices, mut values, mut assignments) = (vec![], vec![], vec![]);
         for edit in delta.rhs() {
             match edit.change {
                 Change::Add(value) => {
-                    indices.push(edit.place.row);
+                    indices.push(edit.position.row);
                     values.push(value);
                 }
-                Change::Set(value) => settings.push(serde_json::json!({
-                    "index": edit.place.row, "old_value": edit.old_value, "new_value": value,
+                Change::Set(value) => assignments.push(serde_json::json!({
+                    "index": edit.position.row, "old_value": edit.old_value, "new_value": value,
                 })),
             }
         }
         let entries = delta.entries().iter().map(|edit| match edit.change {
             Change::Set(value) => serde_json::json!({
-                "row": edit.place.row, "col": edit.place.col,
+                "row": edit.position.row, "col": edit.position.col,
                 "old_value": edit.old_value, "new_value": value,
             }),
             Change::Add(_) => unreachable!("entries are set"),
@@ -486,7 +489,7 @@ mod tests {
         let entries: Vec<_> = entries.collect();
         serde_json::json!({
             "delta_costs": {"indices": indices, "values": values},
-            "rhs_updates": settings,
+            "rhs_updates": assignments,
             "matrix_updates": entries,
         })
         .to_string()
@@ -500,14 +503,14 @@ mod tests {
         let row = || any::<u32>().prop_map(|row| row as usize);
         let old = || prop::option::of(finite());
         let additions = prop::collection::vec((row(), finite()), 0..6);
-        let settings = prop::collection::vec((row(), finite(), old()), 0..6);
+        let assignments = prop::collection::vec((row(), finite(), old()), 0..6);
         let entries = prop::collection::vec((row(), row(), finite(), old()), 0..6);
-        (additions, settings, entries).prop_map(|(additions, settings, entries)| {
+        (additions, assignments, entries).prop_map(|(additions, assignments, entries)| {
             let mut delta = Update::default();
             for (row, value) in additions {
                 delta.edit_rhs(row, Change::Add(value), None);
             }
-            for (row, value, old) in settings {
+            for (row, value, old) in assignments {
                 delta.edit_rhs(row, Change::Set(value), old);
             }
             for (row, col, value, old) in entries {
@@ -519,14 +522,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_to_the_bit(delta in deltas()) {
-            let update = read_line(written(&delta).as_bytes(), Some(session())).unwrap();
+        fn update_round_trips_exactly(delta in deltas()) {
+            let update = read_line(to_json(&delta).as_bytes(), Some(session())).unwrap();
             prop_assert_eq!(update.delta, delta);
         }
 
         #[test]
-        fn no_cut_of_an_update_is_a_panic(delta in deltas(), cut in any::<prop::sample::Index>()) {
-            let text = written(&delta);
+        fn truncated_update_is_an_error(delta in deltas(), cut in any::<prop::sample::Index>()) {
+            let text = to_json(&delta);
             let cut = cut.index(text.len());
             prop_assert!(read_line(&text.as_bytes()[..cut], Some(session())).is_err());
         }

@@ -4,26 +4,26 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::entries::{Accuracy, InquiryOptions};
+use weir_solver::advanced::entries::{AccuracyTarget, EntryOptions};
 use weir_solver::advanced::{LinearSystem, MatrixArrays};
 
 use crate::ids::SessionId;
-use crate::protocol::json::{Fault, Faults, JsonReader, Kind, Malformed};
-use crate::protocol::matrix::{MatrixPlaces, MatrixRequest, read_matrix, unknown_member};
+use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
+use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::{
-    SolveRequest, VECTOR_EXPECTED, absent, invalid_system, read_session, text_of,
+    SolveRequest, VECTOR_EXPECTED, decode_utf8, invalid_system, missing_field, read_session,
 };
 use crate::protocol::warning::Warning;
 
 /// Most entries that one request may ask for: whoever wants more wants a solve.
-pub const ENTRIES_MAX: usize = 1_000;
+pub const MAX_ENTRIES: usize = 1_000;
 
 /// Longest time that a request may take.
-pub const TIME_BUDGET_MAX: Duration = Duration::from_secs(60);
+pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(60);
 
-pub const MEMBERS: [&str; 11] = [
+pub const FIELDS: [&str; 11] = [
     "session_id",
     "matrix",
     "vector",
@@ -40,55 +40,55 @@ pub const MEMBERS: [&str; 11] = [
 /// How entries are to be found.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct EntriesOptions {
-    pub inquiry: InquiryOptions,
+    pub solver: EntryOptions,
     /// Looked at between steps and every few thousand entries; a factorisation is not broken off.
     pub time_budget: Duration,
 }
 
 impl Default for EntriesOptions {
     fn default() -> Self {
-        let inquiry = InquiryOptions {
-            accuracy: Accuracy::Relative(1e-3),
-            failure: 0.0,
+        let solver = EntryOptions {
+            accuracy: AccuracyTarget::Relative(1e-3),
+            failure_probability: 0.0,
             seed: 0,
-            entries_max: 1 << 34,
+            max_entries: 1 << 34,
             max_memory_bytes: 1 << 30,
         };
-        Self { inquiry, time_budget: Duration::from_secs(10) }
+        Self { solver, time_budget: Duration::from_secs(10) }
     }
 }
 
 /// A request whose members have the right types.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EntriesRequest {
-    OfSystem(Box<EntriesOfSystem>),
-    OfSession(EntriesOfSession),
+    System(Box<SystemEntriesRequest>),
+    Session(SessionEntriesRequest),
 }
 
 /// A question about a system of its own.
 #[derive(Debug, Clone, PartialEq)]
-pub struct EntriesOfSystem {
+pub struct SystemEntriesRequest {
     rows: usize,
     cols: usize,
     arrays: MatrixArrays,
     vector: Vec<f64>,
-    places: MatrixPlaces,
-    asked: Asked,
+    pointers: MatrixPointers,
+    selection: EntrySelection,
 }
 
 /// A question to a live session.
 #[derive(Debug, Clone, PartialEq)]
-pub struct EntriesOfSession {
+pub struct SessionEntriesRequest {
     pub session: SessionId,
-    pub asked: Asked,
+    pub selection: EntrySelection,
 }
 
 /// Which entries, and how they are to be found.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Asked {
+pub struct EntrySelection {
     pub entries: Vec<usize>,
     /// Where `entries` stood.
-    at: String,
+    pointer: String,
     pub options: EntriesOptions,
     pub warnings: Vec<Warning>,
 }
@@ -108,35 +108,38 @@ impl EntriesRequest {
     /// # Errors
     /// A problem that names every fault found, by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        let text = text_of(body)?;
+        let text = decode_utf8(body)?;
         let mut reader = JsonReader::new(text, "");
-        let mut members = Members::default();
+        let mut fields = Fields::default();
         let expected = "an object with `entries`, and `matrix` and `vector` or `session_id`";
-        let is_object = reader.object(expected, |reader, name| members.read(reader, name))?;
+        let is_object = reader.object(expected, |reader, name| fields.read(reader, name))?;
         reader.finish()?;
         if is_object {
-            members.check_presence(&mut reader.faults, "", members.needed());
+            fields.check_required(&mut reader.errors, "", fields.required_fields());
         }
-        members.check_subject(&mut reader.faults);
-        if !reader.faults.is_empty() {
-            return Err(Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults));
+        fields.check_single_source(&mut reader.errors);
+        if !reader.errors.is_empty() {
+            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
         }
-        let Members { session, matrix, vector, entries, options, warnings, .. } = members;
-        let (entries, at) = entries.unwrap_or_default();
-        let asked = Asked { entries, at, options, warnings };
+        let Fields { session, matrix, vector, entries, options, warnings, .. } = fields;
+        let (entries, pointer) = entries.unwrap_or_default();
+        let selection = EntrySelection { entries, pointer, options, warnings };
         match (session, matrix) {
-            (Some(session), _) => Ok(Self::OfSession(EntriesOfSession { session, asked })),
-            (None, Some(MatrixRequest { rows, cols, arrays, places })) => {
+            (Some(session), _) => Ok(Self::Session(SessionEntriesRequest { session, selection })),
+            (None, Some(MatrixRequest { rows, cols, arrays, pointers })) => {
                 let vector = vector.unwrap_or_default();
-                let system = EntriesOfSystem { rows, cols, arrays, vector, places, asked };
-                Ok(Self::OfSystem(Box::new(system)))
+                let system =
+                    SystemEntriesRequest { rows, cols, arrays, vector, pointers, selection };
+                Ok(Self::System(Box::new(system)))
             }
-            (None, None) => Err(Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults)),
+            (None, None) => {
+                Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
+            }
         }
     }
 }
 
-impl EntriesOfSystem {
+impl SystemEntriesRequest {
     /// Reads an uploaded form: the matrix and right-hand side as files, `entries` and all else in the
     /// part `options`, a JSON object.
     ///
@@ -147,25 +150,25 @@ impl EntriesOfSystem {
         vector: Option<&[u8]>,
         options: Option<&[u8]>,
     ) -> Result<Self, Problem> {
-        let place = "options";
+        let part = "options";
         let text = std::str::from_utf8(options.unwrap_or(b"{}")).map_err(|_| {
-            Problem::new(ProblemKind::MalformedBody, format!("`{place}` is not UTF-8"))
+            Problem::new(ProblemKind::MalformedBody, format!("`{part}` is not UTF-8"))
         })?;
-        let mut reader = JsonReader::new(text, place);
-        let mut members = Members::default();
+        let mut reader = JsonReader::new(text, part);
+        let mut fields = Fields::default();
         reader
-            .object("an object with `entries`", |reader, name| members.read_option(reader, name))?;
+            .object("an object with `entries`", |reader, name| fields.read_option(reader, name))?;
         reader.finish()?;
-        members.check_presence(&mut reader.faults, place, &["entries"]);
-        if !reader.faults.is_empty() {
-            return Err(Problem::of_faults(ProblemKind::InvalidRequest, &reader.faults));
+        fields.check_required(&mut reader.errors, part, &["entries"]);
+        if !reader.errors.is_empty() {
+            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
         }
         let files = SolveRequest::from_files(matrix, vector, RequestOptions::default())?;
-        let (entries, at) = members.entries.unwrap_or_default();
-        let SolveRequest { rows, cols, arrays, vector, places, warnings, .. } = files;
-        let warnings = [members.warnings, warnings].concat();
-        let asked = Asked { entries, at, options: members.options, warnings };
-        Ok(Self { rows, cols, arrays, vector, places, asked })
+        let (entries, pointer) = fields.entries.unwrap_or_default();
+        let SolveRequest { rows, cols, arrays, vector, pointers, warnings, .. } = files;
+        let warnings = [fields.warnings, warnings].concat();
+        let selection = EntrySelection { entries, pointer, options: fields.options, warnings };
+        Ok(Self { rows, cols, arrays, vector, pointers, selection })
     }
 
     /// Assembles the system and checks that it has the entries asked for: O(nnz).
@@ -173,39 +176,39 @@ impl EntriesOfSystem {
     /// # Errors
     /// A problem that names every fault of the system, or each entry that is out of range.
     pub fn prepare(self) -> Result<PreparedEntries, Problem> {
-        let Self { rows, cols, arrays, vector, places, asked } = self;
+        let Self { rows, cols, arrays, vector, pointers, selection } = self;
         let system = LinearSystem::assemble(rows, cols, arrays, vector)
-            .map_err(|faults| invalid_system(&places, faults))?;
-        asked.check(rows)?;
-        let Asked { entries, at: _, options, warnings } = asked;
+            .map_err(|errors| invalid_system(&pointers, errors))?;
+        selection.check(rows)?;
+        let EntrySelection { entries, pointer: _, options, warnings } = selection;
         Ok(PreparedEntries { system, entries, options, warnings })
     }
 }
 
-impl Asked {
+impl EntrySelection {
     /// Whether there are such entries among `unknowns`.
     ///
     /// # Errors
     /// Each that is beyond the last, by its place.
     pub fn check(&self, unknowns: usize) -> Result<(), Problem> {
-        let mut faults = Faults::default();
-        let beyond = self.entries.iter().enumerate().filter(|(_, entry)| **entry >= unknowns);
-        for (place, entry) in beyond {
-            faults.push(Fault {
-                pointer: format!("{}/{place}", self.at),
+        let mut errors = FieldErrors::default();
+        let out_of_range = self.entries.iter().enumerate().filter(|(_, entry)| **entry >= unknowns);
+        for (index, entry) in out_of_range {
+            errors.push(FieldError {
+                pointer: format!("{}/{index}", self.pointer),
                 expected: format!("an index below {unknowns}, the number of unknowns"),
                 found: entry.to_string(),
             });
         }
-        match faults.is_empty() {
+        match errors.is_empty() {
             true => Ok(()),
-            false => Err(Problem::of_faults(ProblemKind::InvalidRequest, &faults)),
+            false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)),
         }
     }
 }
 
 #[derive(Default)]
-struct Members {
+struct Fields {
     session: Option<SessionId>,
     matrix: Option<MatrixRequest>,
     vector: Option<Vec<f64>>,
@@ -216,8 +219,8 @@ struct Members {
     seen: Vec<&'static str>,
 }
 
-impl Members {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+impl Fields {
+    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         match name {
             "session_id" if reader.null()? => {}
             "session_id" => {
@@ -243,7 +246,7 @@ impl Members {
         Ok(())
     }
 
-    fn read_option(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), Malformed> {
+    fn read_option(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         if name == "entries" {
             self.seen.push("entries");
             return self.read_entries(reader);
@@ -251,36 +254,38 @@ impl Members {
         if reader.null()? {
             return Ok(());
         }
-        let EntriesOptions { inquiry, time_budget } = &mut self.options;
+        let EntriesOptions { solver, time_budget } = &mut self.options;
         match name {
-            "accuracy" => set(&mut inquiry.accuracy, accuracy(reader)?),
-            "confidence" => set(&mut inquiry.failure, failure(reader)?),
-            "seed" => set(&mut inquiry.seed, reader.integer(0..=u64::MAX)?),
+            "accuracy" => set_if_some(&mut solver.accuracy, read_accuracy(reader)?),
+            "confidence" => {
+                set_if_some(&mut solver.failure_probability, read_failure_probability(reader)?)
+            }
+            "seed" => set_if_some(&mut solver.seed, reader.integer(0..=u64::MAX)?),
             "max_touched_entries" => {
-                set(&mut inquiry.entries_max, reader.integer(1..=u64::MAX)?);
+                set_if_some(&mut solver.max_entries, reader.integer(1..=u64::MAX)?);
             }
             "max_memory_bytes" => {
-                set(&mut inquiry.max_memory_bytes, reader.integer(1..=u64::MAX)?);
+                set_if_some(&mut solver.max_memory_bytes, reader.integer(1..=u64::MAX)?);
             }
             "time_budget_ms" => {
-                let longest = TIME_BUDGET_MAX.as_millis() as u64;
-                set(time_budget, reader.integer(1..=longest)?.map(Duration::from_millis));
+                let max_ms = MAX_TIME_BUDGET.as_millis() as u64;
+                set_if_some(time_budget, reader.integer(1..=max_ms)?.map(Duration::from_millis));
             }
             _ => {
-                self.warnings.push(unknown_member(reader, name, &MEMBERS));
+                self.warnings.push(unknown_field_warning(reader, name, &FIELDS));
                 reader.skip()?;
             }
         }
         Ok(())
     }
 
-    fn read_entries(&mut self, reader: &mut JsonReader<'_>) -> Result<(), Malformed> {
+    fn read_entries(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         let mut entries = vec![];
         let mut count = 0;
         let is_array = reader.array("an array of indices", |reader, _| {
             count += 1;
             // Bounded before they are kept.
-            if count > ENTRIES_MAX {
+            if count > MAX_ENTRIES {
                 return reader.skip();
             }
             if let Some(entry) = reader.integer(0..=u64::from(u32::MAX))? {
@@ -288,57 +293,57 @@ impl Members {
             }
             Ok(())
         })?;
-        if is_array && !(1..=ENTRIES_MAX).contains(&count) {
-            let expected = format!("1 to {ENTRIES_MAX} indices; for more, solve the system");
-            reader.fault(expected, format!("{count}"));
+        if is_array && !(1..=MAX_ENTRIES).contains(&count) {
+            let expected = format!("1 to {MAX_ENTRIES} indices; for more, solve the system");
+            reader.push_error(expected, format!("{count}"));
         }
         self.entries = Some((entries, reader.pointer().to_owned()));
         Ok(())
     }
 
     /// A session has its system.
-    fn check_subject(&self, faults: &mut Faults) {
-        let is_beside = |name: &&&str| self.seen.contains(*name);
-        for name in ["matrix", "vector"].iter().filter(is_beside) {
+    fn check_single_source(&self, errors: &mut FieldErrors) {
+        let is_present = |name: &&&str| self.seen.contains(*name);
+        for name in ["matrix", "vector"].iter().filter(is_present) {
             if self.seen.contains(&"session_id") {
                 let expected = "nothing beside `session_id`: the session has its system".to_owned();
                 let found = "another system".to_owned();
-                faults.push(Fault { pointer: format!("/{name}"), expected, found });
+                errors.push(FieldError { pointer: format!("/{name}"), expected, found });
             }
         }
     }
 
-    fn needed(&self) -> &'static [&'static str] {
+    fn required_fields(&self) -> &'static [&'static str] {
         match self.seen.contains(&"session_id") {
             true => &["entries"],
             false => &["matrix", "vector", "entries"],
         }
     }
 
-    fn check_presence(&self, faults: &mut Faults, place: &str, names: &[&'static str]) {
+    fn check_required(&self, errors: &mut FieldErrors, parent: &str, names: &[&'static str]) {
         for name in names.iter().filter(|name| !self.seen.contains(name)) {
             let expected = match *name {
                 "matrix" => "a matrix, or `session_id`",
                 "vector" => VECTOR_EXPECTED,
                 _ => "the indices wanted, an array that counts from 0",
             };
-            faults.push(absent(place, name, expected));
+            errors.push(missing_field(parent, name, expected));
         }
     }
 }
 
 /// A number, relative to the entry, or an object that says `relative` or `absolute`.
-fn accuracy(reader: &mut JsonReader<'_>) -> Result<Option<Accuracy>, Malformed> {
+fn read_accuracy(reader: &mut JsonReader<'_>) -> Result<Option<AccuracyTarget>, SyntaxError> {
     const EXPECTED: &str = "a number, {\"relative\": number} or {\"absolute\": number}";
     match reader.peek()? {
-        Kind::Number => Ok(part(reader)?.map(Accuracy::Relative)),
-        Kind::Object => {
+        ValueKind::Number => Ok(read_fraction(reader)?.map(AccuracyTarget::Relative)),
+        ValueKind::Object => {
             let mut found = vec![];
             let mut others = 0;
             reader.object(EXPECTED, |reader, name| {
                 match name {
-                    "relative" => found.push(part(reader)?.map(Accuracy::Relative)),
-                    "absolute" => found.push(size(reader)?.map(Accuracy::Absolute)),
+                    "relative" => found.push(read_fraction(reader)?.map(AccuracyTarget::Relative)),
+                    "absolute" => found.push(read_positive(reader)?.map(AccuracyTarget::Absolute)),
                     _ => {
                         others += 1;
                         reader.skip()?;
@@ -347,55 +352,55 @@ fn accuracy(reader: &mut JsonReader<'_>) -> Result<Option<Accuracy>, Malformed> 
                 Ok(())
             })?;
             match (found.as_slice(), others) {
-                ([accuracy], 0) => Ok(*accuracy),
+                ([read_accuracy], 0) => Ok(*read_accuracy),
                 _ => {
-                    reader.fault(EXPECTED, "another object");
+                    reader.push_error(EXPECTED, "another object");
                     Ok(None)
                 }
             }
         }
-        Kind::Array | Kind::String | Kind::Boolean | Kind::Null => {
-            reader.wrong(EXPECTED)?;
+        ValueKind::Array | ValueKind::String | ValueKind::Boolean | ValueKind::Null => {
+            reader.type_mismatch(EXPECTED)?;
             Ok(None)
         }
     }
 }
 
-fn part(reader: &mut JsonReader<'_>) -> Result<Option<f64>, Malformed> {
-    within(reader, "a number above 0 and below 1", |value| value > 0.0 && value < 1.0)
+fn read_fraction(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
+    read_valid_number(reader, "a number above 0 and below 1", |value| value > 0.0 && value < 1.0)
 }
 
-fn size(reader: &mut JsonReader<'_>) -> Result<Option<f64>, Malformed> {
-    within(reader, "a number above 0", |value| value > 0.0)
+fn read_positive(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
+    read_valid_number(reader, "a number above 0", |value| value > 0.0)
 }
 
 /// `1 − confidence`; 0, a proof, for `"proven"`.
-fn failure(reader: &mut JsonReader<'_>) -> Result<Option<f64>, Malformed> {
+fn read_failure_probability(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
     let expected = "a number from 0.5 to below 1, or nothing for a proof";
-    let confidence = within(reader, expected, |value| (0.5..1.0).contains(&value))?;
+    let confidence = read_valid_number(reader, expected, |value| (0.5..1.0).contains(&value))?;
     Ok(confidence.map(|confidence| 1.0 - confidence))
 }
 
-fn within(
+fn read_valid_number(
     reader: &mut JsonReader<'_>,
     expected: &str,
-    is_good: impl Fn(f64) -> bool,
-) -> Result<Option<f64>, Malformed> {
-    if reader.peek()? != Kind::Number {
-        reader.wrong(expected)?;
+    is_valid: impl Fn(f64) -> bool,
+) -> Result<Option<f64>, SyntaxError> {
+    if reader.peek()? != ValueKind::Number {
+        reader.type_mismatch(expected)?;
         return Ok(None);
     }
     let found = reader.describe()?;
     let value = reader.number()?;
-    if value.is_some_and(|value| !is_good(value)) {
-        reader.fault(expected, found);
+    if value.is_some_and(|value| !is_valid(value)) {
+        reader.push_error(expected, found);
         return Ok(None);
     }
     Ok(value)
 }
 
 /// Keeps the default where the value was a fault.
-fn set<T>(slot: &mut T, value: Option<T>) {
+fn set_if_some<T>(slot: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *slot = value;
     }
@@ -407,16 +412,16 @@ mod tests {
 
     const SYSTEM: &str = r#""matrix": [[4, 1], [1, 3]], "vector": [1, 2]"#;
 
-    fn request(members: &str) -> Result<EntriesOfSystem, Problem> {
-        let body = format!("{{{SYSTEM}, {members}}}");
+    fn request(fields: &str) -> Result<SystemEntriesRequest, Problem> {
+        let body = format!("{{{SYSTEM}, {fields}}}");
         match EntriesRequest::from_json(body.as_bytes())? {
-            EntriesRequest::OfSystem(request) => Ok(*request),
-            EntriesRequest::OfSession(question) => panic!("no session was named: {question:?}"),
+            EntriesRequest::System(request) => Ok(*request),
+            EntriesRequest::Session(request) => panic!("no session was named: {request:?}"),
         }
     }
 
-    fn read(members: &str) -> Result<Asked, Problem> {
-        request(members).map(|request| request.asked)
+    fn read(fields: &str) -> Result<EntrySelection, Problem> {
+        request(fields).map(|request| request.selection)
     }
 
     fn pointers(problem: &Problem) -> Vec<&str> {
@@ -424,26 +429,26 @@ mod tests {
     }
 
     #[test]
-    fn options_stand_beside_the_system_or_under_options() {
-        let members = r#""entries": [1, 0], "accuracy": 1e-5, "confidence": 0.99, "seed": 7"#;
-        let beside = read(members).unwrap();
-        assert_eq!((beside.entries.as_slice(), beside.warnings.len()), (&[1, 0][..], 0));
-        assert_eq!(beside.options.inquiry.accuracy, Accuracy::Relative(1e-5));
-        assert!((beside.options.inquiry.failure - 0.01).abs() < 1e-15);
-        let under = read(&format!(r#""options": {{{members}}}"#)).unwrap();
-        assert_eq!((under.options, under.entries), (beside.options, beside.entries));
-        assert_eq!(under.at, "/options/entries");
+    fn options_may_be_top_level_or_nested() {
+        let fields = r#""entries": [1, 0], "accuracy": 1e-5, "confidence": 0.99, "seed": 7"#;
+        let top_level = read(fields).unwrap();
+        assert_eq!((top_level.entries.as_slice(), top_level.warnings.len()), (&[1, 0][..], 0));
+        assert_eq!(top_level.options.solver.accuracy, AccuracyTarget::Relative(1e-5));
+        assert!((top_level.options.solver.failure_probability - 0.01).abs() < 1e-15);
+        let nested = read(&format!(r#""options": {{{fields}}}"#)).unwrap();
+        assert_eq!((nested.options, nested.entries), (top_level.options, top_level.entries));
+        assert_eq!(nested.pointer, "/options/entries");
     }
 
     #[test]
-    fn accuracy_is_relative_unless_it_says_absolute() {
+    fn accuracy_is_relative_by_default() {
         let accuracy = |text: &str| {
             read(&format!(r#""entries": [0], "accuracy": {text}"#))
-                .map(|request| request.options.inquiry.accuracy)
+                .map(|request| request.options.solver.accuracy)
         };
-        assert_eq!(accuracy("0.5").unwrap(), Accuracy::Relative(0.5));
-        assert_eq!(accuracy(r#"{"absolute": 2}"#).unwrap(), Accuracy::Absolute(2.0));
-        assert_eq!(accuracy("null").unwrap(), Accuracy::Relative(1e-3));
+        assert_eq!(accuracy("0.5").unwrap(), AccuracyTarget::Relative(0.5));
+        assert_eq!(accuracy(r#"{"absolute": 2}"#).unwrap(), AccuracyTarget::Absolute(2.0));
+        assert_eq!(accuracy("null").unwrap(), AccuracyTarget::Relative(1e-3));
         for bad in ["0", "1", "\"high\"", "{}", r#"{"absolute": 1, "relative": 0.1}"#] {
             assert_eq!(pointers(&accuracy(bad).unwrap_err()), ["/accuracy"], "{bad}");
         }
@@ -452,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_members_are_all_named() {
+    fn reports_all_invalid_fields() {
         let problem = read(r#""entries": [0, -1, 1.5, "x"], "confidence": 1, "time_budget_ms": 0"#);
         assert_eq!(
             pointers(&problem.unwrap_err()),
@@ -462,16 +467,16 @@ mod tests {
             pointers(&EntriesRequest::from_json(b"{}").unwrap_err()),
             ["/matrix", "/vector", "/entries"]
         );
-        let many = format!(r#""entries": [{}0]"#, "0,".repeat(ENTRIES_MAX));
-        for none in [r#""entries": []"#, r#""entries": 3"#, many.as_str()] {
-            assert_eq!(pointers(&read(none).unwrap_err()), ["/entries"], "{none}");
+        let many = format!(r#""entries": [{}0]"#, "0,".repeat(MAX_ENTRIES));
+        for invalid in [r#""entries": []"#, r#""entries": 3"#, many.as_str()] {
+            assert_eq!(pointers(&read(invalid).unwrap_err()), ["/entries"], "{invalid}");
         }
         let warned = read(r#""entries": [0], "acuracy": 1e-3"#).unwrap();
         assert!(warned.warnings[0].detail.contains("accuracy"), "{:?}", warned.warnings);
     }
 
     #[test]
-    fn entries_out_of_range_are_named_by_their_place() {
+    fn out_of_range_entries_are_reported_by_pointer() {
         let problem = request(r#""entries": [0, 2, 1, 9]"#).unwrap().prepare().unwrap_err();
         assert_eq!(pointers(&problem), ["/entries/1", "/entries/3"]);
         assert_eq!(problem.kind, ProblemKind::InvalidRequest);

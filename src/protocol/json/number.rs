@@ -21,32 +21,32 @@ const EXACT_POWERS: [f64; 23] = [
 
 impl<'a> NumberToken<'a> {
     /// Reads the token at the start of `text`, or `None` if there is none. Linear in the token.
-    pub fn at_start_of(text: &'a str) -> Option<Self> {
+    pub fn parse_prefix(text: &'a str) -> Option<Self> {
         let bytes = text.as_bytes();
-        let digit = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_digit);
+        let digit = |pos: usize| bytes.get(pos).is_some_and(u8::is_ascii_digit);
         let negative = bytes.first() == Some(&b'-');
-        let mut at = usize::from(negative);
-        if !digit(at) || (bytes[at] == b'0' && digit(at + 1)) {
+        let mut pos = usize::from(negative);
+        if !digit(pos) || (bytes[pos] == b'0' && digit(pos + 1)) {
             return None;
         }
         let mut digits = Digits::default();
-        at = digits.take(bytes, at);
+        pos = digits.take(bytes, pos);
         let mut exponent = digits.dropped;
-        if bytes.get(at) == Some(&b'.') {
-            if !digit(at + 1) {
+        if bytes.get(pos) == Some(&b'.') {
+            if !digit(pos + 1) {
                 return None;
             }
-            let end = digits.take(bytes, at + 1);
-            exponent = digits.dropped - (end - at - 1) as i64;
-            at = end;
+            let end = digits.take(bytes, pos + 1);
+            exponent = digits.dropped - (end - pos - 1) as i64;
+            pos = end;
         }
-        if matches!(bytes.get(at), Some(b'e' | b'E')) {
-            let (written, end) = exponent_at(bytes, at + 1)?;
-            exponent += written;
-            at = end;
+        if matches!(bytes.get(pos), Some(b'e' | b'E')) {
+            let (explicit_exponent, end) = parse_exponent(bytes, pos + 1)?;
+            exponent += explicit_exponent;
+            pos = end;
         }
         let exact = digits.dropped == 0;
-        Some(Self { text: &text[..at], negative, mantissa: digits.mantissa, exponent, exact })
+        Some(Self { text: &text[..pos], negative, mantissa: digits.mantissa, exponent, exact })
     }
 
     pub fn text(&self) -> &'a str {
@@ -58,11 +58,11 @@ impl<'a> NumberToken<'a> {
         // Clinger: an integer below 2^53 times or over an exact power of ten rounds once.
         let power = self.exponent.unsigned_abs() as usize;
         if self.exact && self.mantissa <= 1 << 53 && power < EXACT_POWERS.len() {
-            let whole = self.mantissa as f64;
+            let mantissa = self.mantissa as f64;
             let scaled = if self.exponent < 0 {
-                whole / EXACT_POWERS[power]
+                mantissa / EXACT_POWERS[power]
             } else {
-                whole * EXACT_POWERS[power]
+                mantissa * EXACT_POWERS[power]
             };
             return if self.negative { -scaled } else { scaled };
         }
@@ -79,47 +79,47 @@ impl<'a> NumberToken<'a> {
         }
         let value = self.to_f64();
         // Beyond 2^53 a written fraction could hide in the rounding.
-        let whole = (0.0..=9_007_199_254_740_992.0).contains(&value) && value.fract() == 0.0;
-        whole.then_some(value as u64)
+        let is_integer = (0.0..=9_007_199_254_740_992.0).contains(&value) && value.fract() == 0.0;
+        is_integer.then_some(value as u64)
     }
 }
 
 #[derive(Default)]
 struct Digits {
     mantissa: u64,
-    taken: u32,
+    significant: u32,
     /// Digits beyond the 19th.
     dropped: i64,
 }
 
 impl Digits {
     /// Takes the run of digits from `at` and returns where it ends.
-    fn take(&mut self, bytes: &[u8], mut at: usize) -> usize {
-        while let Some(digit) = bytes.get(at).filter(|byte| byte.is_ascii_digit()) {
-            if self.taken < 19 {
+    fn take(&mut self, bytes: &[u8], mut pos: usize) -> usize {
+        while let Some(digit) = bytes.get(pos).filter(|byte| byte.is_ascii_digit()) {
+            if self.significant < 19 {
                 self.mantissa = self.mantissa * 10 + u64::from(digit - b'0');
                 // Leading zeros are not significant.
-                self.taken += u32::from(self.mantissa != 0);
+                self.significant += u32::from(self.mantissa != 0);
             } else {
                 self.dropped += 1;
             }
-            at += 1;
+            pos += 1;
         }
-        at
+        pos
     }
 }
 
 /// The exponent written from `at` on, saturated far beyond f64, and where it ends.
-fn exponent_at(bytes: &[u8], mut at: usize) -> Option<(i64, usize)> {
-    let negative = bytes.get(at) == Some(&b'-');
-    at += usize::from(matches!(bytes.get(at), Some(b'-' | b'+')));
-    let start = at;
+fn parse_exponent(bytes: &[u8], mut pos: usize) -> Option<(i64, usize)> {
+    let negative = bytes.get(pos) == Some(&b'-');
+    pos += usize::from(matches!(bytes.get(pos), Some(b'-' | b'+')));
+    let start = pos;
     let mut value = 0_i64;
-    while let Some(digit) = bytes.get(at).filter(|byte| byte.is_ascii_digit()) {
+    while let Some(digit) = bytes.get(pos).filter(|byte| byte.is_ascii_digit()) {
         value = (value * 10 + i64::from(digit - b'0')).min(100_000_000);
-        at += 1;
+        pos += 1;
     }
-    (at > start).then_some((if negative { -value } else { value }, at))
+    (pos > start).then_some((if negative { -value } else { value }, pos))
 }
 
 #[cfg(test)]
@@ -128,14 +128,14 @@ mod tests {
 
     use super::*;
 
-    fn value_of(text: &str) -> Option<f64> {
-        let token = NumberToken::at_start_of(text)?;
+    fn parse(text: &str) -> Option<f64> {
+        let token = NumberToken::parse_prefix(text)?;
         assert_eq!(token.text(), text, "the whole text is the number");
         Some(token.to_f64())
     }
 
     #[test]
-    fn hard_numbers_round_as_the_standard_parser_does() {
+    fn edge_cases_round_like_std() {
         for text in [
             "0",
             "-0",
@@ -162,49 +162,49 @@ mod tests {
             "3.0e+2",
         ] {
             let expected: f64 = text.parse().unwrap();
-            assert_eq!(value_of(text).map(f64::to_bits), Some(expected.to_bits()), "{text}");
+            assert_eq!(parse(text).map(f64::to_bits), Some(expected.to_bits()), "{text}");
         }
     }
 
     #[test]
-    fn what_the_grammar_forbids_is_no_number() {
+    fn rejects_invalid_number_syntax() {
         for text in ["", "-", "+1", ".5", "01", "-01", "1.", "1.e5", "1e", "1e+", "NaN", "Infinity"]
         {
             assert!(
-                NumberToken::at_start_of(text).is_none_or(|token| token.text() != text),
+                NumberToken::parse_prefix(text).is_none_or(|token| token.text() != text),
                 "{text}"
             );
         }
     }
 
     #[test]
-    fn whole_numbers_are_whole_however_written() {
-        let whole = |text: &str| NumberToken::at_start_of(text).unwrap().to_u64();
-        assert_eq!(whole("4294967295"), Some(4_294_967_295));
-        assert_eq!(whole("18446744073709551615"), Some(u64::MAX));
-        assert_eq!(whole("18446744073709551616"), None);
-        assert_eq!(whole("2.0"), Some(2));
-        assert_eq!(whole("1e3"), Some(1_000));
-        assert_eq!(whole("-0"), Some(0));
-        assert_eq!(whole("-1"), None);
-        assert_eq!(whole("1.5"), None);
+    fn integers_parse_in_any_notation() {
+        let integer = |text: &str| NumberToken::parse_prefix(text).unwrap().to_u64();
+        assert_eq!(integer("4294967295"), Some(4_294_967_295));
+        assert_eq!(integer("18446744073709551615"), Some(u64::MAX));
+        assert_eq!(integer("18446744073709551616"), None);
+        assert_eq!(integer("2.0"), Some(2));
+        assert_eq!(integer("1e3"), Some(1_000));
+        assert_eq!(integer("-0"), Some(0));
+        assert_eq!(integer("-1"), None);
+        assert_eq!(integer("1.5"), None);
     }
 
     proptest! {
         #[test]
-        fn every_f64_comes_back_from_its_shortest_text(bits in any::<u64>()) {
+        fn shortest_representation_round_trips(bits in any::<u64>()) {
             let value = f64::from_bits(bits);
             prop_assume!(value.is_finite());
             let text = zmij::Buffer::new().format_finite(value).to_owned();
-            prop_assert_eq!(value_of(&text).map(f64::to_bits), Some(bits));
+            prop_assert_eq!(parse(&text).map(f64::to_bits), Some(bits));
         }
 
         #[test]
-        fn every_token_has_the_standard_parsers_value(
+        fn values_match_std_parser(
             text in "-?(0|[1-9][0-9]{0,25})(\\.[0-9]{1,25})?([eE][-+]?[0-9]{1,3})?"
         ) {
             let expected: f64 = text.parse().unwrap();
-            prop_assert_eq!(value_of(&text).map(f64::to_bits), Some(expected.to_bits()));
+            prop_assert_eq!(parse(&text).map(f64::to_bits), Some(expected.to_bits()));
         }
     }
 }

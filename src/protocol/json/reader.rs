@@ -6,19 +6,19 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::fault::{Fault, Faults, Malformed};
+use super::error::{FieldError, FieldErrors, SyntaxError};
 use super::number::NumberToken;
 
 /// Deepest nesting accepted; a system needs four levels.
-const DEPTH_MAX: usize = 64;
+const MAX_DEPTH: usize = 64;
 /// Most members accepted in an object that is read.
-const MEMBERS_MAX: usize = 256;
+const MAX_FIELDS: usize = 256;
 /// Longest piece of a faulty value that is quoted back, in characters.
-const QUOTED_MAX: usize = 40;
+const MAX_QUOTED_CHARS: usize = 40;
 
 /// What kind of value comes next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum ValueKind {
     Object,
     Array,
     String,
@@ -30,31 +30,31 @@ pub enum Kind {
 /// Reads one JSON text from front to back.
 pub struct JsonReader<'a> {
     pub(super) text: &'a str,
-    pub(super) at: usize,
+    pub(super) pos: usize,
     depth: usize,
     pointer: String,
-    pub faults: Faults,
+    pub errors: FieldErrors,
 }
 
 impl<'a> JsonReader<'a> {
     /// A reader at the start of `text`, whose pointers begin with `pointer`.
     pub fn new(text: &'a str, pointer: &str) -> Self {
-        let at = if text.starts_with('\u{feff}') { '\u{feff}'.len_utf8() } else { 0 };
-        Self { text, at, depth: 0, pointer: pointer.to_owned(), faults: Faults::default() }
+        let pos = if text.starts_with('\u{feff}') { '\u{feff}'.len_utf8() } else { 0 };
+        Self { text, pos, depth: 0, pointer: pointer.to_owned(), errors: FieldErrors::default() }
     }
 
     /// Checks that nothing follows the value that was read.
-    pub fn finish(&mut self) -> Result<(), Malformed> {
-        self.skip_space();
-        if self.at == self.text.len() {
+    pub fn finish(&mut self) -> Result<(), SyntaxError> {
+        self.skip_whitespace();
+        if self.pos == self.text.len() {
             return Ok(());
         }
-        Err(self.malformed("expected the end of the text after the first value"))
+        Err(self.syntax_error("expected the end of the text after the first value"))
     }
 
     /// Bytes of the text that are not read yet.
     pub fn bytes_left(&self) -> usize {
-        self.text.len() - self.at.min(self.text.len())
+        self.text.len() - self.pos.min(self.text.len())
     }
 
     /// JSON pointer to the value being read.
@@ -63,37 +63,37 @@ impl<'a> JsonReader<'a> {
     }
 
     /// Records a fault of the value being read.
-    pub fn fault(&mut self, expected: impl Into<String>, found: impl Into<String>) {
+    pub fn push_error(&mut self, expected: impl Into<String>, found: impl Into<String>) {
         let pointer = self.pointer.clone();
-        self.faults.push(Fault { pointer, expected: expected.into(), found: found.into() });
+        self.errors.push(FieldError { pointer, expected: expected.into(), found: found.into() });
     }
 
     /// Tells the kind of the next value without reading it.
-    pub fn peek(&mut self) -> Result<Kind, Malformed> {
-        self.skip_space();
-        match self.byte() {
-            Some(b'{') => Ok(Kind::Object),
-            Some(b'[') => Ok(Kind::Array),
-            Some(b'"') => Ok(Kind::String),
-            Some(b'-' | b'0'..=b'9') if self.number_token().is_some() => Ok(Kind::Number),
-            Some(b't') if self.rest().starts_with("true") => Ok(Kind::Boolean),
-            Some(b'f') if self.rest().starts_with("false") => Ok(Kind::Boolean),
-            Some(b'n') if self.rest().starts_with("null") => Ok(Kind::Null),
-            _ => Err(self.no_value_here()),
+    pub fn peek(&mut self) -> Result<ValueKind, SyntaxError> {
+        self.skip_whitespace();
+        match self.peek_byte() {
+            Some(b'{') => Ok(ValueKind::Object),
+            Some(b'[') => Ok(ValueKind::Array),
+            Some(b'"') => Ok(ValueKind::String),
+            Some(b'-' | b'0'..=b'9') if self.number_token().is_some() => Ok(ValueKind::Number),
+            Some(b't') if self.rest().starts_with("true") => Ok(ValueKind::Boolean),
+            Some(b'f') if self.rest().starts_with("false") => Ok(ValueKind::Boolean),
+            Some(b'n') if self.rest().starts_with("null") => Ok(ValueKind::Null),
+            _ => Err(self.invalid_value_error()),
         }
     }
 
     /// Tells the kind of the first item of the array that is next; `None` where there is no array, or
     /// an empty one.
-    pub fn peek_first_item(&mut self) -> Result<Option<Kind>, Malformed> {
-        if self.peek()? != Kind::Array {
+    pub fn peek_first_item(&mut self) -> Result<Option<ValueKind>, SyntaxError> {
+        if self.peek()? != ValueKind::Array {
             return Ok(None);
         }
-        let start = self.at;
-        self.at += 1;
-        self.skip_space();
-        let kind = if self.byte() == Some(b']') { Ok(None) } else { self.peek().map(Some) };
-        self.at = start;
+        let start = self.pos;
+        self.pos += 1;
+        self.skip_whitespace();
+        let kind = if self.peek_byte() == Some(b']') { Ok(None) } else { self.peek().map(Some) };
+        self.pos = start;
         kind
     }
 
@@ -103,22 +103,22 @@ impl<'a> JsonReader<'a> {
     pub fn object(
         &mut self,
         expected: &str,
-        mut member: impl FnMut(&mut Self, &str) -> Result<(), Malformed>,
-    ) -> Result<bool, Malformed> {
-        if self.peek()? != Kind::Object {
-            self.wrong(expected)?;
+        mut on_field: impl FnMut(&mut Self, &str) -> Result<(), SyntaxError>,
+    ) -> Result<bool, SyntaxError> {
+        if self.peek()? != ValueKind::Object {
+            self.type_mismatch(expected)?;
             return Ok(false);
         }
         let mut seen = BTreeSet::new();
-        self.members(|reader, name| {
-            if seen.len() == MEMBERS_MAX {
-                return Err(reader.malformed("more than 256 members in one object"));
+        self.for_each_field(|reader, name| {
+            if seen.len() == MAX_FIELDS {
+                return Err(reader.syntax_error("more than 256 members in one object"));
             }
             if !seen.insert(name.clone()) {
-                reader.fault("each member once", "a second value for it");
+                reader.push_error("each member once", "a second value for it");
                 return reader.skip();
             }
-            member(reader, &name)
+            on_field(reader, &name)
         })?;
         Ok(true)
     }
@@ -128,30 +128,30 @@ impl<'a> JsonReader<'a> {
     pub fn array(
         &mut self,
         expected: &str,
-        item: impl FnMut(&mut Self, usize) -> Result<(), Malformed>,
-    ) -> Result<bool, Malformed> {
-        if self.peek()? != Kind::Array {
-            self.wrong(expected)?;
+        on_item: impl FnMut(&mut Self, usize) -> Result<(), SyntaxError>,
+    ) -> Result<bool, SyntaxError> {
+        if self.peek()? != ValueKind::Array {
+            self.type_mismatch(expected)?;
             return Ok(false);
         }
-        self.items(item)?;
+        self.for_each_item(on_item)?;
         Ok(true)
     }
 
     /// Goes back to the beginning of the value just read, where [`bytes_left`](Self::bytes_left) was this.
     pub fn rewind(&mut self, bytes_left: usize) {
-        self.at = self.text.len() - bytes_left;
+        self.pos = self.text.len() - bytes_left;
     }
 
     /// Reads one finite number.
-    pub fn number(&mut self) -> Result<Option<f64>, Malformed> {
-        if self.peek()? != Kind::Number {
-            return self.wrong("a number").map(|()| None);
+    pub fn number(&mut self) -> Result<Option<f64>, SyntaxError> {
+        if self.peek()? != ValueKind::Number {
+            return self.type_mismatch("a number").map(|()| None);
         }
         let token = self.take_number();
         let value = token.to_f64();
         if value.is_infinite() {
-            self.fault("a number that a 64-bit float can hold", token.text());
+            self.push_error("a number that a 64-bit float can hold", token.text());
             return Ok(None);
         }
         Ok(Some(value))
@@ -161,86 +161,86 @@ impl<'a> JsonReader<'a> {
     pub fn integer(
         &mut self,
         range: std::ops::RangeInclusive<u64>,
-    ) -> Result<Option<u64>, Malformed> {
+    ) -> Result<Option<u64>, SyntaxError> {
         let expected = || match *range.end() {
             u64::MAX => format!("an integer of at least {}", range.start()),
             end => format!("an integer from {} to {end}", range.start()),
         };
-        if self.peek()? != Kind::Number {
-            return self.wrong(&expected()).map(|()| None);
+        if self.peek()? != ValueKind::Number {
+            return self.type_mismatch(&expected()).map(|()| None);
         }
         let token = self.take_number();
         let value = token.to_u64().filter(|value| range.contains(value));
         if value.is_none() {
-            self.fault(expected(), token.text());
+            self.push_error(expected(), token.text());
         }
         Ok(value)
     }
 
     /// Reads one string.
-    pub fn string(&mut self, expected: &str) -> Result<Option<Cow<'a, str>>, Malformed> {
-        if self.peek()? != Kind::String {
-            return self.wrong(expected).map(|()| None);
+    pub fn string(&mut self, expected: &str) -> Result<Option<Cow<'a, str>>, SyntaxError> {
+        if self.peek()? != ValueKind::String {
+            return self.type_mismatch(expected).map(|()| None);
         }
         self.take_string().map(Some)
     }
 
     /// Reads one boolean.
-    pub fn boolean(&mut self) -> Result<Option<bool>, Malformed> {
-        if self.peek()? != Kind::Boolean {
-            return self.wrong("true or false").map(|()| None);
+    pub fn boolean(&mut self) -> Result<Option<bool>, SyntaxError> {
+        if self.peek()? != ValueKind::Boolean {
+            return self.type_mismatch("true or false").map(|()| None);
         }
-        let value = self.byte() == Some(b't');
-        self.at += if value { 4 } else { 5 };
+        let value = self.peek_byte() == Some(b't');
+        self.pos += if value { 4 } else { 5 };
         Ok(Some(value))
     }
 
     /// Reads `null` if it is next, and tells whether it was.
-    pub fn null(&mut self) -> Result<bool, Malformed> {
-        let is_null = self.peek()? == Kind::Null;
-        self.at += if is_null { 4 } else { 0 };
+    pub fn null(&mut self) -> Result<bool, SyntaxError> {
+        let is_null = self.peek()? == ValueKind::Null;
+        self.pos += if is_null { 4 } else { 0 };
         Ok(is_null)
     }
 
     /// Records that the next value is not what its place needs, and skips it.
-    pub fn wrong(&mut self, expected: &str) -> Result<(), Malformed> {
+    pub fn type_mismatch(&mut self, expected: &str) -> Result<(), SyntaxError> {
         let found = self.describe()?;
-        self.fault(expected, found);
+        self.push_error(expected, found);
         self.skip()
     }
 
     /// Skips the next value, checking its syntax.
-    pub fn skip(&mut self) -> Result<(), Malformed> {
+    pub fn skip(&mut self) -> Result<(), SyntaxError> {
         match self.peek()? {
-            Kind::Object => self.members(|reader, _| reader.skip()),
-            Kind::Array => self.items(|reader, _| reader.skip()),
-            Kind::String => self.take_string().map(drop),
-            Kind::Number => {
+            ValueKind::Object => self.for_each_field(|reader, _| reader.skip()),
+            ValueKind::Array => self.for_each_item(|reader, _| reader.skip()),
+            ValueKind::String => self.take_string().map(drop),
+            ValueKind::Number => {
                 self.take_number();
                 Ok(())
             }
-            Kind::Boolean => self.boolean().map(drop),
-            Kind::Null => self.null().map(drop),
+            ValueKind::Boolean => self.boolean().map(drop),
+            ValueKind::Null => self.null().map(drop),
         }
     }
 
     /// The next value in words, for a fault; long ones are cut.
-    pub fn describe(&mut self) -> Result<String, Malformed> {
+    pub fn describe(&mut self) -> Result<String, SyntaxError> {
         let kind = self.peek()?;
-        let start = self.at;
+        let start = self.pos;
         Ok(match kind {
-            Kind::Object => "an object".to_owned(),
-            Kind::Array => "an array".to_owned(),
-            Kind::Boolean | Kind::Null => {
+            ValueKind::Object => "an object".to_owned(),
+            ValueKind::Array => "an array".to_owned(),
+            ValueKind::Boolean | ValueKind::Null => {
                 self.rest().chars().take_while(char::is_ascii_alphabetic).collect()
             }
-            Kind::Number => cut(self.take_number().text()),
-            Kind::String => format!("the string \"{}\"", cut(&self.take_string()?)),
+            ValueKind::Number => truncate(self.take_number().text()),
+            ValueKind::String => format!("the string \"{}\"", truncate(&self.take_string()?)),
         })
-        .inspect(|_| self.at = start)
+        .inspect(|_| self.pos = start)
     }
 
-    pub(super) fn within<T>(
+    pub(super) fn with_segment<T>(
         &mut self,
         segment: impl std::fmt::Display,
         read: impl FnOnce(&mut Self) -> T,
@@ -253,134 +253,136 @@ impl<'a> JsonReader<'a> {
         result
     }
 
-    fn members(
+    fn for_each_field(
         &mut self,
-        mut member: impl FnMut(&mut Self, Cow<'a, str>) -> Result<(), Malformed>,
-    ) -> Result<(), Malformed> {
-        self.nested(b'}', |reader, _| {
-            if reader.byte() != Some(b'"') {
-                return Err(reader.malformed("expected a member name in double quotes"));
+        mut on_field: impl FnMut(&mut Self, Cow<'a, str>) -> Result<(), SyntaxError>,
+    ) -> Result<(), SyntaxError> {
+        self.read_container(b'}', |reader, _| {
+            if reader.peek_byte() != Some(b'"') {
+                return Err(reader.syntax_error("expected a member name in double quotes"));
             }
             let name = reader.take_string()?;
-            reader.skip_space();
-            if reader.byte() != Some(b':') {
-                return Err(reader.malformed("expected `:` after a member name"));
+            reader.skip_whitespace();
+            if reader.peek_byte() != Some(b':') {
+                return Err(reader.syntax_error("expected `:` after a member name"));
             }
-            reader.at += 1;
-            let written = name.clone();
-            reader.within(segment(&written), |reader| member(reader, name))
+            reader.pos += 1;
+            let key = name.clone();
+            reader.with_segment(escape_segment(&key), |reader| on_field(reader, name))
         })
     }
 
-    fn items(
+    fn for_each_item(
         &mut self,
-        mut item: impl FnMut(&mut Self, usize) -> Result<(), Malformed>,
-    ) -> Result<(), Malformed> {
-        self.nested(b']', |reader, index| reader.within(index, |reader| item(reader, index)))
+        mut on_item: impl FnMut(&mut Self, usize) -> Result<(), SyntaxError>,
+    ) -> Result<(), SyntaxError> {
+        self.read_container(b']', |reader, index| {
+            reader.with_segment(index, |reader| on_item(reader, index))
+        })
     }
 
     /// Reads what stands between brackets, separated by commas; stands at the opening one.
-    fn nested(
+    fn read_container(
         &mut self,
         closing: u8,
-        mut part: impl FnMut(&mut Self, usize) -> Result<(), Malformed>,
-    ) -> Result<(), Malformed> {
-        if self.depth == DEPTH_MAX {
-            return Err(self.malformed("nested more than 64 deep"));
+        mut on_element: impl FnMut(&mut Self, usize) -> Result<(), SyntaxError>,
+    ) -> Result<(), SyntaxError> {
+        if self.depth == MAX_DEPTH {
+            return Err(self.syntax_error("nested more than 64 deep"));
         }
         self.depth += 1;
-        self.at += 1;
-        self.skip_space();
+        self.pos += 1;
+        self.skip_whitespace();
         let mut index = 0;
-        while index > 0 || self.byte() != Some(closing) {
-            self.skip_space();
-            part(self, index)?;
+        while index > 0 || self.peek_byte() != Some(closing) {
+            self.skip_whitespace();
+            on_element(self, index)?;
             index += 1;
-            self.skip_space();
-            match self.byte() {
-                Some(b',') => self.at += 1,
+            self.skip_whitespace();
+            match self.peek_byte() {
+                Some(b',') => self.pos += 1,
                 Some(byte) if byte == closing => break,
                 _ => {
                     let closing = char::from(closing);
-                    return Err(self.malformed(format!("expected `,` or `{closing}`")));
+                    return Err(self.syntax_error(format!("expected `,` or `{closing}`")));
                 }
             }
         }
-        self.at += 1;
+        self.pos += 1;
         self.depth -= 1;
         Ok(())
     }
 
     pub(super) fn rest(&self) -> &'a str {
-        &self.text[self.at..]
+        &self.text[self.pos..]
     }
 
-    pub(super) fn byte(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
+    pub(super) fn peek_byte(&self) -> Option<u8> {
+        self.text.as_bytes().get(self.pos).copied()
     }
 
-    pub(super) fn skip_space(&mut self) {
-        while matches!(self.byte(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
+    pub(super) fn skip_whitespace(&mut self) {
+        while matches!(self.peek_byte(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
+            self.pos += 1;
         }
     }
 
     pub(super) fn number_token(&self) -> Option<NumberToken<'a>> {
-        NumberToken::at_start_of(self.rest())
+        NumberToken::parse_prefix(self.rest())
     }
 
     fn take_number(&mut self) -> NumberToken<'a> {
         let token = self.number_token().expect("a number was seen here");
-        self.at += token.text().len();
+        self.pos += token.text().len();
         token
     }
 
-    fn no_value_here(&self) -> Malformed {
-        let word: String = self
+    fn invalid_value_error(&self) -> SyntaxError {
+        let token: String = self
             .rest()
             .chars()
-            .take_while(|letter| letter.is_alphanumeric() || matches!(letter, '-' | '+' | '.'))
-            .take(QUOTED_MAX)
+            .take_while(|c| c.is_alphanumeric() || matches!(c, '-' | '+' | '.'))
+            .take(MAX_QUOTED_CHARS)
             .collect();
-        match word.trim_start_matches(['-', '+']).to_ascii_lowercase().as_str() {
-            "nan" | "infinity" | "inf" => self.malformed(format!(
-                "`{word}` is not JSON and cannot be an entry of a system: numbers must be finite"
+        match token.trim_start_matches(['-', '+']).to_ascii_lowercase().as_str() {
+            "nan" | "infinity" | "inf" => self.syntax_error(format!(
+                "`{token}` is not JSON and cannot be an entry of a system: numbers must be finite"
             )),
-            "" if self.at == self.text.len() => {
-                self.malformed("the text ends where a value must be")
+            "" if self.pos == self.text.len() => {
+                self.syntax_error("the text ends where a value must be")
             }
-            "" => self.malformed(match self.rest().chars().next() {
+            "" => self.syntax_error(match self.rest().chars().next() {
                 Some('\'') => "strings stand in double quotes".to_owned(),
                 Some(found @ (']' | '}' | ',')) => format!("expected a value, found `{found}`"),
                 found => format!("expected a value, found {found:?}"),
             }),
-            _ => self.malformed(format!("`{word}` is no JSON value")),
+            _ => self.syntax_error(format!("`{token}` is no JSON value")),
         }
     }
 
-    pub(super) fn malformed(&self, detail: impl Into<String>) -> Malformed {
-        let read = &self.text.as_bytes()[..self.at.min(self.text.len())];
-        let line_start = read.iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
-        Malformed {
+    pub(super) fn syntax_error(&self, detail: impl Into<String>) -> SyntaxError {
+        let consumed = &self.text.as_bytes()[..self.pos.min(self.text.len())];
+        let line_start = consumed.iter().rposition(|&byte| byte == b'\n').map_or(0, |pos| pos + 1);
+        SyntaxError {
             pointer: self.pointer.clone(),
-            line: 1 + read.iter().filter(|&&byte| byte == b'\n').count(),
-            column: 1 + read.len() - line_start,
+            line: 1 + consumed.iter().filter(|&&byte| byte == b'\n').count(),
+            column: 1 + consumed.len() - line_start,
             detail: detail.into(),
         }
     }
 }
 
 /// A member's name as a segment of a JSON pointer; long ones are cut.
-fn segment(name: &str) -> Cow<'_, str> {
-    if name.len() <= QUOTED_MAX && !name.contains(['~', '/']) {
+fn escape_segment(name: &str) -> Cow<'_, str> {
+    if name.len() <= MAX_QUOTED_CHARS && !name.contains(['~', '/']) {
         return Cow::Borrowed(name);
     }
-    Cow::Owned(cut(&name.replace('~', "~0").replace('/', "~1")))
+    Cow::Owned(truncate(&name.replace('~', "~0").replace('/', "~1")))
 }
 
 /// The beginning of a piece of the text, short enough to be quoted back.
-pub(super) fn cut(text: &str) -> String {
-    match text.char_indices().nth(QUOTED_MAX) {
+pub(super) fn truncate(text: &str) -> String {
+    match text.char_indices().nth(MAX_QUOTED_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }
@@ -392,13 +394,13 @@ mod tests {
 
     use super::*;
 
-    fn malformed(text: &str) -> Option<Malformed> {
+    fn syntax_error(text: &str) -> Option<SyntaxError> {
         let mut reader = JsonReader::new(text, "");
         reader.skip().and_then(|()| reader.finish()).err()
     }
 
     #[test]
-    fn malformed_texts_are_located() {
+    fn syntax_errors_report_line_and_column() {
         for (text, expected) in [
             ("", "the text ends where a value must be at line 1, column 1"),
             ("{\"a\": 1,}", "expected a member name in double quotes at line 1, column 9"),
@@ -412,20 +414,23 @@ mod tests {
             ("[01]", "`01` is no JSON value at line 1, column 2"),
             ("[True]", "`True` is no JSON value at line 1, column 2"),
         ] {
-            assert_eq!(malformed(text).map(|fault| fault.to_string()).as_deref(), Some(expected));
+            assert_eq!(
+                syntax_error(text).map(|error| error.to_string()).as_deref(),
+                Some(expected)
+            );
         }
     }
 
     #[test]
-    fn not_a_number_is_named_as_such_with_its_place() {
+    fn nan_is_reported_with_its_pointer() {
         let mut reader = JsonReader::new("[1, NaN]", "/vector");
-        let fault = reader.numbers().unwrap_err();
-        assert_eq!(fault.pointer, "/vector/1");
-        assert!(fault.detail.contains("numbers must be finite"), "{fault}");
+        let error = reader.numbers().unwrap_err();
+        assert_eq!(error.pointer, "/vector/1");
+        assert!(error.detail.contains("numbers must be finite"), "{error}");
     }
 
     #[test]
-    fn wrong_entries_are_all_named_and_reading_goes_on() {
+    fn reading_continues_after_invalid_entries() {
         let mut reader = JsonReader::new(r#"{"a": [0, -1, 1.5, "x", 4294967296], "b": 7}"#, "");
         let mut last = None;
         reader
@@ -438,26 +443,26 @@ mod tests {
             })
             .unwrap();
         assert_eq!(last, Some(7));
-        let places: Vec<_> =
-            reader.faults.list().iter().map(|f| (f.pointer.as_str(), f.found.as_str())).collect();
+        let located: Vec<_> =
+            reader.errors.list().iter().map(|f| (f.pointer.as_str(), f.found.as_str())).collect();
         let expected =
             [("/a/1", "-1"), ("/a/2", "1.5"), ("/a/3", "the string \"x\""), ("/a/4", "4294967296")];
-        assert_eq!(places, expected);
+        assert_eq!(located, expected);
     }
 
     #[test]
-    fn nesting_and_faults_are_bounded() {
-        assert!(malformed(&"[".repeat(100_000)).unwrap().detail.contains("64 deep"));
+    fn nesting_depth_and_error_count_are_bounded() {
+        assert!(syntax_error(&"[".repeat(100_000)).unwrap().detail.contains("64 deep"));
         let mut reader = JsonReader::new(
             "[-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1,-1]",
             "",
         );
         reader.indices().unwrap();
-        assert_eq!((reader.faults.list().len(), reader.faults.omitted()), (32, 2));
+        assert_eq!((reader.errors.list().len(), reader.errors.omitted()), (32, 2));
     }
 
     #[test]
-    fn a_repeated_member_is_a_fault() {
+    fn duplicate_field_is_an_error() {
         let mut reader = JsonReader::new(r#"{"a": 1, "a": 2}"#, "");
         let mut values = vec![];
         reader
@@ -467,7 +472,7 @@ mod tests {
             })
             .unwrap();
         assert_eq!(values, [1.0]);
-        assert_eq!(reader.faults.list()[0].pointer, "/a");
+        assert_eq!(reader.errors.list()[0].pointer, "/a");
     }
 
     fn json_like() -> impl Strategy<Value = String> {
@@ -507,7 +512,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(4_000))]
 
         #[test]
-        fn what_serde_json_accepts_is_accepted_and_nothing_else(text in json_like()) {
+        fn accepts_same_inputs_as_serde_json(text in json_like()) {
             let expected = match serde_json::from_str::<serde_json::Value>(&text) {
                 Ok(_) => true,
                 // A number beyond the range of f64 is well formed: whether it fits is for who asks for one. What comes
@@ -518,23 +523,23 @@ mod tests {
                 }
                 Err(_) => false,
             };
-            prop_assert_eq!(malformed(&text).is_none(), expected, "{}", text);
+            prop_assert_eq!(syntax_error(&text).is_none(), expected, "{}", text);
         }
 
         #[test]
-        fn strings_read_as_serde_json_reads_them(text in any::<String>()) {
+        fn strings_match_serde_json(text in any::<String>()) {
             let quoted = serde_json::to_string(&text).unwrap();
             let mut reader = JsonReader::new(&quoted, "");
             prop_assert_eq!(reader.string("a string").unwrap().unwrap(), text);
         }
 
         #[test]
-        fn lists_read_back(values in prop::collection::vec(any::<f64>(), 0..50)) {
+        fn number_arrays_round_trip(values in prop::collection::vec(any::<f64>(), 0..50)) {
             let values: Vec<f64> = values.into_iter().filter(|value| value.is_finite()).collect();
             let text = serde_json::to_string(&values).unwrap();
             let mut reader = JsonReader::new(&text, "");
             prop_assert_eq!(reader.numbers().unwrap().unwrap(), values);
-            prop_assert!(reader.faults.is_empty());
+            prop_assert!(reader.errors.is_empty());
         }
     }
 }

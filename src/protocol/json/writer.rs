@@ -29,12 +29,12 @@ pub fn write_u64(out: &mut Vec<u8>, value: u64) {
 pub fn write_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     let mut plain_from = 0;
-    for (at, byte) in text.bytes().enumerate() {
+    for (index, byte) in text.bytes().enumerate() {
         if byte >= 0x20 && byte != b'"' && byte != b'\\' {
             continue;
         }
-        out.extend_from_slice(&text.as_bytes()[plain_from..at]);
-        plain_from = at + 1;
+        out.extend_from_slice(&text.as_bytes()[plain_from..index]);
+        plain_from = index + 1;
         match byte {
             b'"' | b'\\' => out.extend_from_slice(&[b'\\', byte]),
             b'\n' => out.extend_from_slice(b"\\n"),
@@ -65,7 +65,7 @@ impl<'a> JsonObject<'a> {
     }
 
     /// Writes a member's name and returns the buffer for its value. Names need no escaping.
-    pub fn member(&mut self, name: &str) -> &mut Vec<u8> {
+    pub fn key(&mut self, name: &str) -> &mut Vec<u8> {
         self.out.extend_from_slice(if self.empty { b"\"" } else { b",\"" });
         self.empty = false;
         self.out.extend_from_slice(name.as_bytes());
@@ -74,13 +74,13 @@ impl<'a> JsonObject<'a> {
     }
 
     pub fn text(&mut self, name: &str, value: &str) -> &mut Self {
-        write_string(self.member(name), value);
+        write_string(self.key(name), value);
         self
     }
 
     /// Writes text that is known to need no escaping: names, ids, timestamps.
     pub fn plain_text(&mut self, name: &str, value: &[u8]) -> &mut Self {
-        let out = self.member(name);
+        let out = self.key(name);
         out.push(b'"');
         out.extend_from_slice(value);
         out.push(b'"');
@@ -88,7 +88,7 @@ impl<'a> JsonObject<'a> {
     }
 
     pub fn number(&mut self, name: &str, value: f64) -> &mut Self {
-        write_f64(self.member(name), value);
+        write_f64(self.key(name), value);
         self
     }
 
@@ -101,18 +101,18 @@ impl<'a> JsonObject<'a> {
     }
 
     pub fn integer(&mut self, name: &str, value: u64) -> &mut Self {
-        write_u64(self.member(name), value);
+        write_u64(self.key(name), value);
         self
     }
 
-    pub fn flag(&mut self, name: &str, value: bool) -> &mut Self {
-        self.member(name).extend_from_slice(if value { b"true" } else { b"false" });
+    pub fn boolean(&mut self, name: &str, value: bool) -> &mut Self {
+        self.key(name).extend_from_slice(if value { b"true" } else { b"false" });
         self
     }
 
     /// Writes a field with its derived serializer.
     pub fn value(&mut self, name: &str, value: &impl Serialize) -> &mut Self {
-        write_value(self.member(name), value);
+        write_value(self.key(name), value);
         self
     }
 
@@ -139,7 +139,7 @@ impl<'a> JsonObject<'a> {
 
     /// Writes an object through `write`.
     pub fn object(&mut self, name: &str, write: impl FnOnce(&mut JsonObject<'_>)) -> &mut Self {
-        let mut inner = JsonObject::open(self.member(name));
+        let mut inner = JsonObject::open(self.key(name));
         write(&mut inner);
         inner.close();
         self
@@ -152,7 +152,7 @@ impl<'a> JsonObject<'a> {
         items: impl IntoIterator<Item = T>,
         mut write: impl FnMut(&mut Vec<u8>, T),
     ) -> &mut Self {
-        let out = self.member(name);
+        let out = self.key(name);
         out.push(b'[');
         for (position, item) in items.into_iter().enumerate() {
             if position > 0 {
@@ -178,31 +178,31 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_string_reads_back(text in any::<String>()) {
+        fn strings_round_trip(text in any::<String>()) {
             let mut out = Vec::new();
             write_string(&mut out, &text);
             prop_assert_eq!(serde_json::from_slice::<String>(&out).unwrap(), text);
         }
 
         #[test]
-        fn every_finite_number_reads_back_to_the_bit(bits in any::<u64>()) {
+        fn finite_numbers_round_trip_exactly(bits in any::<u64>()) {
             let value = f64::from_bits(bits);
             prop_assume!(value.is_finite());
             let mut out = Vec::new();
             write_f64(&mut out, value);
-            let back = serde_json::from_slice::<f64>(&out).unwrap();
-            prop_assert_eq!(back.to_bits(), bits);
+            let parsed = serde_json::from_slice::<f64>(&out).unwrap();
+            prop_assert_eq!(parsed.to_bits(), bits);
         }
     }
 
     #[test]
-    fn a_number_that_json_cannot_hold_is_told_as_the_largest_there_is() {
-        for (value, told) in
+    fn non_finite_numbers_are_clamped() {
+        for (value, expected) in
             [(f64::NAN, f64::MAX), (f64::INFINITY, f64::MAX), (f64::NEG_INFINITY, f64::MIN)]
         {
             let mut text = vec![];
             write_f64(&mut text, value);
-            assert_eq!(std::str::from_utf8(&text).unwrap().parse(), Ok(told));
+            assert_eq!(std::str::from_utf8(&text).unwrap().parse(), Ok(expected));
         }
     }
 }

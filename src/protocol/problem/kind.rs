@@ -178,12 +178,12 @@ impl ProblemKind {
 
     /// The kind of a solve that stopped without an answer. Its code is the reason of the stream's end,
     /// spelt as an address.
-    pub fn of_solver(error: &Error) -> Self {
+    pub fn from_solver_error(error: &Error) -> Self {
         match error.kind() {
             ErrorKind::InvalidSystem => Self::InvalidSystem,
             ErrorKind::InvalidOptions | ErrorKind::InvalidUpdate => Self::InvalidRequest,
             ErrorKind::UnsuitableMethod => Self::UnsuitableMethod,
-            ErrorKind::UnsuitedPreconditioner => Self::UnsuitablePreconditioner,
+            ErrorKind::UnsuitablePreconditioner => Self::UnsuitablePreconditioner,
             ErrorKind::Inconsistent | ErrorKind::Singular => Self::Singular,
             ErrorKind::IterationLimit => Self::IterationLimit,
             ErrorKind::Breakdown => Self::Breakdown,
@@ -199,7 +199,7 @@ impl ProblemKind {
 
     /// The last segment of the problem's `type`.
     pub fn code(self) -> &'static str {
-        self.facts().0
+        self.metadata().0
     }
 
     fn url(self) -> String {
@@ -207,19 +207,19 @@ impl ProblemKind {
     }
 
     pub fn status(self) -> u16 {
-        self.facts().1
+        self.metadata().1
     }
 
     pub fn title(self) -> &'static str {
-        self.facts().2
+        self.metadata().2
     }
 
     /// What the problem means and what to do about it, for people.
     pub fn explanation(self) -> &'static str {
-        self.facts().3
+        self.metadata().3
     }
 
-    fn facts(self) -> (&'static str, u16, &'static str, &'static str) {
+    fn metadata(self) -> (&'static str, u16, &'static str, &'static str) {
         match self {
             Self::MalformedBody => (
                 "malformed-body",
@@ -684,14 +684,14 @@ mod tests {
     use crate::protocol::frame::EndReason;
 
     #[test]
-    fn codes_differ_and_statuses_are_errors() {
+    fn codes_are_unique_and_statuses_are_errors() {
         let codes: BTreeSet<_> = ProblemKind::ALL.into_iter().map(ProblemKind::code).collect();
         assert_eq!(codes.len(), ProblemKind::ALL.len());
         assert!(ProblemKind::ALL.into_iter().all(|kind| (400..600).contains(&kind.status())));
     }
 
     #[test]
-    fn every_reason_to_stop_has_an_explanation_under_its_own_name() {
+    fn every_stop_reason_has_a_matching_problem_kind() {
         let (method, iteration, evidence) = (MethodName::Cg, 1, String::new());
         let stops = [
             StopReason::IterationLimit { max_iterations: 1, residual_norm: 1.0 },
@@ -707,7 +707,7 @@ mod tests {
             StopReason::Inconsistent { evidence: evidence.clone(), hint: String::new() },
             StopReason::Singular { evidence },
             StopReason::PrecisionLimit { residual_norm: 1.0, rounding_limit: 1.0 },
-            StopReason::Unsuited {
+            StopReason::Unsuitable {
                 preconditioner: PreconditionerName::Amg,
                 evidence: String::new(),
             },
@@ -716,7 +716,7 @@ mod tests {
         ];
         for stop in stops {
             let error = Error::from(Diagnosis::Stopped(stop));
-            let kind = ProblemKind::of_solver(&error);
+            let kind = ProblemKind::from_solver_error(&error);
             assert_eq!(kind.code(), error.kind().code().replace('_', "-"));
             assert!(ProblemKind::ALL.contains(&kind), "{kind:?} is explained");
         }
@@ -725,7 +725,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_spelt_as_addresses() {
+    fn codes_are_kebab_case() {
         for kind in ProblemKind::ALL {
             assert!(kind.code().bytes().all(|byte| byte == b'-' || byte.is_ascii_lowercase()));
         }

@@ -3,12 +3,12 @@
 use serde_bytes::Bytes;
 use weir_solver::Update;
 
-use super::{RecordFault, UpdateRecord, UpdateText, opened, sealed};
+use super::{EncodedUpdate, RecordError, UpdateRecord, decode_record, encode_record};
 use crate::ids::{SystemVersion, UpdateSource};
 use crate::protocol::feeds::FeedCursor;
 
-const FEED_UPDATE: u8 = b'f';
-const WITH_CURSORS: u8 = b'p';
+const KIND_FEED_UPDATE: u8 = b'f';
+const KIND_WITH_CURSORS: u8 = b'p';
 
 /// An update as a feed holds it. O(edits).
 pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Vec<u8> {
@@ -18,30 +18,30 @@ pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Ve
         source: source.cloned(),
         version: SystemVersion(0),
     };
-    sealed(FEED_UPDATE, &UpdateText::of(&update), 12 * delta.len())
+    encode_record(KIND_FEED_UPDATE, &EncodedUpdate::encode(&update), 12 * delta.len())
 }
 
 /// Reads what [`feed_update_to_bytes`] wrote. O(edits).
 ///
 /// # Errors
-/// See [`RecordFault`].
-pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSource>), RecordFault> {
-    let update = opened::<UpdateText<'_>>(FEED_UPDATE, bytes)?.read()?;
+/// See [`RecordError`].
+pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSource>), RecordError> {
+    let update = decode_record::<EncodedUpdate<'_>>(KIND_FEED_UPDATE, bytes)?.decode()?;
     Ok((update.delta, update.source))
 }
 
 /// One record of a record of updates and the cursors after them. O(bytes).
 pub fn with_cursors(updates: &[u8], cursors: &[FeedCursor]) -> Vec<u8> {
-    sealed(WITH_CURSORS, &(Bytes::new(updates), cursors), updates.len() + 128)
+    encode_record(KIND_WITH_CURSORS, &(Bytes::new(updates), cursors), updates.len() + 128)
 }
 
 /// Takes apart what [`with_cursors`] wrote. A record of another kind comes back as it is. O(bytes).
 ///
 /// # Errors
-/// See [`RecordFault`].
-pub fn split_cursors(record: &[u8]) -> Result<(&[u8], Option<Vec<FeedCursor>>), RecordFault> {
-    if record.get(1) != Some(&WITH_CURSORS) {
+/// See [`RecordError`].
+pub fn split_cursors(record: &[u8]) -> Result<(&[u8], Option<Vec<FeedCursor>>), RecordError> {
+    if record.get(1) != Some(&KIND_WITH_CURSORS) {
         return Ok((record, None));
     }
-    opened(WITH_CURSORS, record).map(|(updates, cursors)| (updates, Some(cursors)))
+    decode_record(KIND_WITH_CURSORS, record).map(|(updates, cursors)| (updates, Some(cursors)))
 }

@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::ids::{FeedName, SessionId};
-use crate::protocol::costs::report::MILLISECONDS_MAX;
-use crate::protocol::costs::{EDITS_MAX, NAME_BYTES_MAX, UPDATES_MAX};
+use crate::protocol::costs::report::MAX_TIMESTAMP_MS;
+use crate::protocol::costs::{MAX_EDITS, MAX_NAME_BYTES, MAX_UPDATES};
 use crate::protocol::keys::{Hex, Signature};
 
 /// One update or report, or an array of them.
@@ -15,7 +15,7 @@ pub enum CostRequest {
     Update(CostUpdate),
     Report(CostReport),
     /// Independent updates: each gets its own acknowledgement.
-    Array(#[schemars(length(max = UPDATES_MAX))] Vec<CostItem>),
+    Array(#[schemars(length(max = MAX_UPDATES))] Vec<CostItem>),
 }
 
 #[derive(JsonSchema)]
@@ -44,17 +44,17 @@ pub struct CostUpdate {
     /// Values to add to entries of `b`. They are applied first.
     pub delta_costs: Option<SparseVector>,
     /// New values for entries of `b`.
-    #[schemars(length(max = EDITS_MAX))]
+    #[schemars(length(max = MAX_EDITS))]
     pub rhs_updates: Option<Vec<RhsUpdate>>,
     /// New values for entries of `A`, stored or not; 0 deletes an entry.
-    #[schemars(length(max = EDITS_MAX))]
+    #[schemars(length(max = MAX_EDITS))]
     pub matrix_updates: Option<Vec<MatrixUpdate>>,
     /// The sender. Each of its `sequence` numbers is applied once.
-    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub source_node: Option<String>,
     pub sequence: Option<u64>,
     /// An idempotency key, instead of a `sequence`.
-    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub update_id: Option<String>,
     pub propagation_depth: Option<u32>,
     #[schemars(range(min = 0, max = 1))]
@@ -114,10 +114,10 @@ pub struct CostReport {
     pub r#type: String,
     /// Needed if the URL does not name the session.
     pub session_id: Option<SessionId>,
-    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
     /// Milliseconds since 1970, or RFC 3339. A report that is older than the agent's latest is rejected.
-    #[schemars(extend("minimum" = 0, "maximum" = MILLISECONDS_MAX))]
+    #[schemars(extend("minimum" = 0, "maximum" = MAX_TIMESTAMP_MS))]
     pub timestamp: Option<Time>,
     /// Distinct entries of `b`, and the agent's values for them.
     pub local_costs: Option<SparseVector>,
@@ -136,7 +136,7 @@ pub struct CostReport {
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 pub struct JoinRequest {
-    #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
     /// Ed25519.
     pub public_key: Hex<32>,

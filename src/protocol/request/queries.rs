@@ -4,13 +4,13 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::ids::SessionId;
-use crate::policy::verification::{PROBES, PROBES_MAX};
-use crate::protocol::certificate::NONCE_MAX;
-use crate::protocol::certification::{DEADLINE, DEADLINE_MAX};
-use crate::protocol::entries::{self, ENTRIES_MAX, TIME_BUDGET_MAX};
+use crate::policy::verification::{DEFAULT_PROBES, MAX_PROBES};
+use crate::protocol::certificate::MAX_NONCE_CHARS;
+use crate::protocol::certification::{DEFAULT_TIMEOUT, MAX_TIMEOUT};
+use crate::protocol::entries::{self, MAX_ENTRIES, MAX_TIME_BUDGET};
 use crate::protocol::request::solve::{Matrix, Vector};
 use crate::protocol::schema::non_null;
-use crate::protocol::verification::ROWS_MAX;
+use crate::protocol::verification::MAX_ROWS;
 
 /// A system or the ID of a live session, and the entries of its solution to compute.
 #[derive(JsonSchema)]
@@ -49,7 +49,7 @@ pub struct EntriesUpload {
 #[derive(JsonSchema)]
 pub struct EntriesOptions {
     /// Indices of unknowns, from 0.
-    #[schemars(transform = non_null, length(min = 1, max = ENTRIES_MAX))]
+    #[schemars(transform = non_null, length(min = 1, max = MAX_ENTRIES))]
     pub entries: Option<Vec<u32>>,
     /// The largest acceptable error bound, relative to the entry or absolute. A number alone is relative.
     #[schemars(extend("default" = 1e-3))]
@@ -58,17 +58,17 @@ pub struct EntriesOptions {
     #[schemars(range(min = 0.5), extend("exclusiveMaximum" = 1))]
     pub confidence: Option<f64>,
     /// Seeds the random walks that `confidence` allows.
-    #[schemars(extend("default" = defaults().inquiry.seed))]
+    #[schemars(extend("default" = defaults().solver.seed))]
     pub seed: Option<u64>,
     /// Limit on the number of matrix entries read.
-    #[schemars(range(min = 1), extend("default" = defaults().inquiry.entries_max))]
+    #[schemars(range(min = 1), extend("default" = defaults().solver.max_entries))]
     pub max_touched_entries: Option<u64>,
     /// Time limit. The response has what is known by then.
-    #[schemars(range(min = 1, max = TIME_BUDGET_MAX.as_millis() as u64))]
+    #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     #[schemars(extend("default" = defaults().time_budget.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
     /// Memory limit for factors and vectors.
-    #[schemars(range(min = 1), extend("default" = defaults().inquiry.max_memory_bytes))]
+    #[schemars(range(min = 1), extend("default" = defaults().solver.max_memory_bytes))]
     pub max_memory_bytes: Option<u64>,
 }
 
@@ -99,9 +99,9 @@ pub struct Fraction(pub f64);
 pub struct VerifyRequest {
     pub session_id: SessionId,
     /// Number of random probes, each of up to 100 rows.
-    #[schemars(range(min = 1, max = PROBES_MAX), extend("default" = PROBES))]
+    #[schemars(range(min = 1, max = MAX_PROBES), extend("default" = DEFAULT_PROBES))]
     pub probe_count: Option<u32>,
-    #[schemars(length(min = 1, max = ROWS_MAX))]
+    #[schemars(length(min = 1, max = MAX_ROWS))]
     pub rows: Option<Vec<u32>>,
     #[schemars(extend("default" = false))]
     pub exhaustive: Option<bool>,
@@ -109,11 +109,11 @@ pub struct VerifyRequest {
     #[schemars(extend("default" = false))]
     pub certificate: Option<bool>,
     /// The validators sign it too, which proves that the certificate is new.
-    #[schemars(length(max = NONCE_MAX))]
+    #[schemars(length(max = MAX_NONCE_CHARS))]
     pub nonce: Option<String>,
     /// How long to wait for a solved state and for all validators.
-    #[schemars(range(min = 1, max = DEADLINE_MAX.as_millis() as u64))]
-    #[schemars(extend("default" = DEADLINE.as_millis() as u64))]
+    #[schemars(range(min = 1, max = MAX_TIMEOUT.as_millis() as u64))]
+    #[schemars(extend("default" = DEFAULT_TIMEOUT.as_millis() as u64))]
     pub wait_ms: Option<u64>,
     /// Whether the certificate includes its `x`.
     #[schemars(extend("default" = false))]

@@ -6,11 +6,11 @@ use weir_solver::{MethodName, PreconditionerName, Sweep};
 
 use crate::ids::FeedName;
 use crate::policy::cost_merge::CostAggregation;
-use crate::policy::verification::INTERVAL;
-use crate::protocol::feeds::FOLLOWED_MAX;
+use crate::policy::verification::DEFAULT_INTERVAL;
+use crate::protocol::feeds::MAX_FEEDS_PER_SESSION;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::schema::non_null;
-use crate::protocol::stream_options::{FLUSH_INTERVAL_MAX, TIME_BUDGET_MAX};
+use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET};
 
 /// A linear system `A x = b`, and how to solve it.
 #[derive(JsonSchema)]
@@ -161,7 +161,7 @@ pub struct Options {
     #[schemars(range(min = 1), extend("default" = defaults().solve.max_memory_bytes))]
     pub max_memory_bytes: Option<u64>,
     /// Time limit of the solve, checked between steps.
-    #[schemars(range(min = 1, max = TIME_BUDGET_MAX.as_millis() as u64))]
+    #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
     /// Maximum number of entries of `x` in an update; 16 by default. With `all`, the updates alone keep a copy of `x`
     /// complete.
@@ -172,13 +172,13 @@ pub struct Options {
     #[schemars(extend("default" = defaults().stream.include_solution))]
     pub include_solution: Option<bool>,
     /// Buffers frames for this long before they are written: fewer writes, higher latency.
-    #[schemars(range(min = 1, max = FLUSH_INTERVAL_MAX.as_millis() as u64))]
+    #[schemars(range(min = 1, max = MAX_FLUSH_INTERVAL.as_millis() as u64))]
     pub flush_interval_ms: Option<u64>,
     /// The feeds whose updates the session applies. They make it `live`.
-    #[schemars(length(max = FOLLOWED_MAX))]
+    #[schemars(length(max = MAX_FEEDS_PER_SESSION))]
     pub feeds: Option<Vec<FeedName>>,
     /// How long a session that was opened by its subscriber waits for it to reconnect.
-    #[schemars(range(min = 1, max = TIME_BUDGET_MAX.as_millis() as u64))]
+    #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     pub linger_ms: Option<u64>,
     /// How a live session merges the values that agents report for an entry of `b`.
     #[schemars(extend("default" = defaults().stream.cost_aggregation.as_str()))]
@@ -194,7 +194,7 @@ pub struct Options {
     #[schemars(extend("default" = defaults().stream.verification_enabled))]
     pub verification_enabled: Option<bool>,
     /// Initial number of iterations between such checks. It shrinks after a failed check and grows after a passed one.
-    #[schemars(range(min = 1), extend("default" = INTERVAL.get()))]
+    #[schemars(range(min = 1), extend("default" = DEFAULT_INTERVAL.get()))]
     pub verification_interval: Option<u64>,
 }
 

@@ -11,7 +11,7 @@ use super::solve::{MatrixArrays, MatrixObject};
 use super::*;
 use crate::protocol::problem::Problem;
 use crate::protocol::schema::Components;
-use crate::protocol::socket::{Asked, MessageKind, SessionRequest, read_token};
+use crate::protocol::socket::{MessageKind, RequestEnvelope, SessionRequest, read_token};
 use crate::protocol::{agents, costs, entries, matrix, options, solve, verification};
 
 type Reader<'a> = &'a dyn Fn(&[u8]) -> Result<(), Problem>;
@@ -43,8 +43,8 @@ fn check_parsed<'a>(
     }
 }
 
-fn except<'a>(fields: &[&'a str], left_out: &[&str]) -> Vec<&'a str> {
-    fields.iter().copied().filter(|field| !left_out.contains(field)).collect()
+fn except<'a>(fields: &[&'a str], excluded: &[&str]) -> Vec<&'a str> {
+    fields.iter().copied().filter(|field| !excluded.contains(field)).collect()
 }
 
 #[test]
@@ -52,11 +52,11 @@ fn solve_schemas_match_their_readers() {
     let (request, read) =
         (SolveRequest::example(), |body: &[u8]| solve::SolveRequest::from_json(body).map(drop));
     // The reader accepts these two for compatibility, mostly with a warning.
-    let known = except(&solve::MEMBERS, &["session_id", "flow_nexus"]);
+    let known = except(&solve::FIELDS, &["session_id", "flow_nexus"]);
     check::<SolveRequest>(&known, &request, "", &read);
     check::<Options>(&options::OPTIONS, &request, "/options", &read);
-    check::<MatrixObject>(&matrix::MATRIX_MEMBERS, &request, "/matrix", &read);
-    check::<MatrixArrays>(&matrix::ARRAYS, &request, "/matrix/data", &read);
+    check::<MatrixObject>(&matrix::MATRIX_FIELDS, &request, "/matrix", &read);
+    check::<MatrixArrays>(&matrix::ARRAY_FIELDS, &request, "/matrix/data", &read);
 }
 
 #[test]
@@ -65,15 +65,15 @@ fn cost_schemas_match_their_readers() {
     let read = |body: &[u8]| costs::read_body(body, Some(session)).map(drop);
     let mut update = CostUpdate::example();
     update["rhs_updates"] = json!([{ "index": 0, "new_value": 1 }]);
-    check::<CostUpdate>(&costs::update::MEMBERS, &update, "", &read);
-    check::<SparseVector>(&costs::edits::DELTA_MEMBERS, &update, "/delta_costs", &read);
-    check::<RhsUpdate>(&costs::edits::RHS_MEMBERS, &update, "/rhs_updates/0", &read);
-    check::<MatrixUpdate>(&costs::edits::ENTRY_MEMBERS, &update, "/matrix_updates/0", &read);
+    check::<CostUpdate>(&costs::update::FIELDS, &update, "", &read);
+    check::<SparseVector>(&costs::edits::DELTA_FIELDS, &update, "/delta_costs", &read);
+    check::<RhsUpdate>(&costs::edits::RHS_FIELDS, &update, "/rhs_updates/0", &read);
+    check::<MatrixUpdate>(&costs::edits::ENTRY_FIELDS, &update, "/matrix_updates/0", &read);
     let report =
         json!({ "type": "cost_report", "node_id": "a", "local_costs": update["delta_costs"] });
-    check::<CostReport>(&costs::report::MEMBERS, &report, "", &read);
-    let read = |body: &[u8]| agents::Introduction::from_json(body).map(drop);
-    check::<JoinRequest>(&agents::MEMBERS, &JoinRequest::example(), "", &read);
+    check::<CostReport>(&costs::report::FIELDS, &report, "", &read);
+    let read = |body: &[u8]| agents::AgentRegistration::from_json(body).map(drop);
+    check::<JoinRequest>(&agents::FIELDS, &JoinRequest::example(), "", &read);
 }
 
 #[test]
@@ -81,11 +81,11 @@ fn query_schemas_match_their_readers() {
     let read = |body: &[u8]| entries::EntriesRequest::from_json(body).map(drop);
     let mut request = EntriesRequest::example();
     request["options"] = json!({});
-    check::<EntriesRequest>(&entries::request::MEMBERS, &request, "", &read);
-    let known = except(&entries::request::MEMBERS, &["session_id", "matrix", "vector", "options"]);
+    check::<EntriesRequest>(&entries::request::FIELDS, &request, "", &read);
+    let known = except(&entries::request::FIELDS, &["session_id", "matrix", "vector", "options"]);
     check::<EntriesOptions>(&known, &request, "/options", &read);
     let read = |body: &[u8]| verification::VerifyRequest::from_json(body).map(drop);
-    check::<VerifyRequest>(&verification::MEMBERS, &VerifyRequest::example(), "", &read);
+    check::<VerifyRequest>(&verification::FIELDS, &VerifyRequest::example(), "", &read);
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn socket_schemas_match_their_readers() {
     assert_eq!(BTreeSet::from_iter(types.map(String::as_str)), MessageKind::NAMES.into());
     let read = |body: &[u8]| {
         let text = std::str::from_utf8(body).unwrap();
-        match Asked::read(text).map_err(|(_, problem)| *problem)?.0 {
+        match RequestEnvelope::result(text).map_err(|(_, problem)| *problem)?.0 {
             MessageKind::Authorize => read_token(text).map(drop),
             kind => SessionRequest::read(kind, text).map(drop),
         }

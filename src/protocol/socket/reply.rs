@@ -7,8 +7,8 @@ use crate::ids::SessionId;
 use crate::protocol::costs::CostAcknowledgement;
 use crate::protocol::json::{JsonObject, to_vec};
 use crate::protocol::problem::Problem;
-use crate::protocol::socket::Asked;
-use crate::protocol::verification::VerifyAnswer;
+use crate::protocol::socket::RequestEnvelope;
+use crate::protocol::verification::VerifyResponse;
 use crate::protocol::warning::Warning;
 
 /// The responses that exist only on a WebSocket.
@@ -31,40 +31,40 @@ pub enum Reply {
 
 /// A response to a request on a WebSocket.
 #[derive(Serialize, JsonSchema)]
-#[schemars(extend("x-variant-suffix" = "Answer"))]
-pub struct SocketAnswer<'a> {
+#[schemars(extend("x-variant-suffix" = "Response"))]
+pub struct SocketResponse<'a> {
     #[serde(flatten)]
     #[schemars(with = "AnyReply<'a>")]
     reply: &'a Reply,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     warnings: &'a [Warning],
     #[serde(flatten)]
-    asked: &'a Asked,
+    envelope: &'a RequestEnvelope,
 }
 
-/// Updates and checks get the same responses as over HTTP, completed by [`join_request`].
+/// Updates and checks get the same responses as over HTTP, completed by [`append_envelope`].
 #[derive(JsonSchema)]
 #[serde(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
 enum AnyReply<'a> {
     Socket(Reply),
     Update(Box<CostAcknowledgement<'a>>),
-    Check(Box<VerifyAnswer>),
+    Check(Box<VerifyResponse>),
 }
 
 impl Reply {
     /// Returns the text of the message.
-    pub fn to_json(&self, asked: &Asked, warnings: &[Warning]) -> Vec<u8> {
-        to_vec(&SocketAnswer { reply: self, warnings, asked })
+    pub fn to_json(&self, envelope: &RequestEnvelope, warnings: &[Warning]) -> Vec<u8> {
+        to_vec(&SocketResponse { reply: self, warnings, envelope })
     }
 }
 
 /// Adds `in_reply_to` and `request_id` to the JSON object at the end of `out`.
-pub fn join_request(out: &mut Vec<u8>, asked: &Asked) {
+pub fn append_envelope(out: &mut Vec<u8>, envelope: &RequestEnvelope) {
     let closing = out.pop();
     debug_assert_eq!(closing, Some(b'}'), "an object ends with a brace");
     let mut object = JsonObject::resume(out);
-    object.fields(asked);
+    object.fields(envelope);
     object.close();
 }
 
@@ -75,17 +75,18 @@ mod tests {
     use crate::protocol::socket::{MessageKind, RequestId};
 
     #[test]
-    fn an_answer_names_what_it_answers() {
+    fn response_echoes_request_type_and_id() {
         let session = SessionId::from_random_bits(5);
-        let asked = Asked {
+        let envelope = RequestEnvelope {
             kind: Some(MessageKind::Subscribe),
             request_id: Some(RequestId::Text("a\"b".into())),
             at_least: None,
         };
-        let text =
-            |reply: Reply, asked: &Asked| String::from_utf8(reply.to_json(asked, &[])).unwrap();
-        insta::assert_snapshot!(text(Reply::Subscribed { session_id: session }, &asked), @r#"{"type":"subscribed","session_id":"00000000-0000-4000-8000-000000000005","in_reply_to":"subscribe","request_id":"a\"b"}"#);
+        let text = |reply: Reply, envelope: &RequestEnvelope| {
+            String::from_utf8(reply.to_json(envelope, &[])).unwrap()
+        };
+        insta::assert_snapshot!(text(Reply::Subscribed { session_id: session }, &envelope), @r#"{"type":"subscribed","session_id":"00000000-0000-4000-8000-000000000005","in_reply_to":"subscribe","request_id":"a\"b"}"#);
         let problem = Problem::new(ProblemKind::UnknownSession, "there is none");
-        insta::assert_snapshot!(text(Reply::Error { problem: Box::new(problem) }, &Asked::default()), @r#"{"type":"error","problem":{"type":"/problems/unknown-session","title":"There is no such session","status":404,"detail":"there is none"}}"#);
+        insta::assert_snapshot!(text(Reply::Error { problem: Box::new(problem) }, &RequestEnvelope::default()), @r#"{"type":"error","problem":{"type":"/problems/unknown-session","title":"There is no such session","status":404,"detail":"there is none"}}"#);
     }
 }

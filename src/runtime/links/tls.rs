@@ -33,7 +33,7 @@ use crate::runtime::links::{ByteStream, Links};
 
 const ALPN: &[u8] = b"weir-link";
 /// What stands before an Ed25519 key in its `SubjectPublicKeyInfo` (RFC 8410 §4).
-const KEY_HEAD: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
+const SPKI_PREFIX: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
 /// The key of this run of a node, and both sides of the handshakes that are made with it.
 #[derive(Debug)]
@@ -46,33 +46,35 @@ pub struct TlsLinks {
 impl TlsLinks {
     /// With a new key, whose private half never leaves the process.
     pub fn generate() -> Self {
-        Self::showing(|own| own)
+        Self::with_presented_key(|key| key)
     }
 
-    fn showing(shown: impl FnOnce(PublicKey) -> PublicKey) -> Self {
+    fn with_presented_key(presented: impl FnOnce(PublicKey) -> PublicKey) -> Self {
         let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new())
             .expect("the system has random numbers");
         let private =
             any_eddsa_type(&pair.as_ref().into()).expect("ring reads what it has written");
-        let key =
-            shown(private.public_key().and_then(|it| key_in(&it)).expect("it is an Ed25519 key"));
-        let own = Arc::new(CertifiedKey::new(vec![[KEY_HEAD, &key.0].concat().into()], private));
+        let key = presented(
+            private.public_key().and_then(|it| parse_spki(&it)).expect("it is an Ed25519 key"),
+        );
+        let certified_key =
+            Arc::new(CertifiedKey::new(vec![[SPKI_PREFIX, &key.0].concat().into()], private));
         let provider = Arc::new(default_provider());
-        let verifier = Arc::new(HoldsItsKey(provider.signature_verification_algorithms));
+        let verifier = Arc::new(RawKeyVerifier(provider.signature_verification_algorithms));
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .expect("ring has what TLS 1.3 needs")
             .dangerous()
             .with_custom_certificate_verifier(verifier.clone())
             .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(
-                Arc::clone(&own),
+                Arc::clone(&certified_key),
             )));
         (client.alpn_protocols, client.resumption) = (vec![ALPN.to_vec()], Resumption::disabled());
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .expect("ring has what TLS 1.3 needs")
             .with_client_cert_verifier(verifier)
-            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(own)));
+            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(certified_key)));
         (server.alpn_protocols, server.send_tls13_tickets) = (vec![ALPN.to_vec()], 0);
         Self { key, client: Arc::new(client), server: Arc::new(server) }
     }
@@ -82,7 +84,7 @@ impl TlsLinks {
     }
 
     /// Whether a handshake is begun by a node, and not by a client.
-    pub fn is_of_node(hello: &ClientHello<'_>) -> bool {
+    pub fn is_peer_hello(hello: &ClientHello<'_>) -> bool {
         hello.alpn().is_some_and(|mut offered| offered.any(|name| name == ALPN))
     }
 
@@ -92,10 +94,10 @@ impl TlsLinks {
     /// It proves no key, or has gone.
     pub async fn accept(
         &self,
-        begun: StartHandshake<impl ByteStream + 'static>,
+        handshake: StartHandshake<impl ByteStream + 'static>,
     ) -> io::Result<(Box<dyn ByteStream>, PublicKey)> {
-        let stream = begun.into_stream(Arc::clone(&self.server)).await?;
-        let key = key_of_peer(stream.get_ref().1)?;
+        let stream = handshake.into_stream(Arc::clone(&self.server)).await?;
+        let key = peer_key(stream.get_ref().1)?;
         Ok((Box::new(stream), key))
     }
 }
@@ -111,7 +113,7 @@ impl Links for TlsLinks {
             let socket = TcpStream::connect(address).await?;
             socket.set_nodelay(true)?;
             let stream = connector.connect(address.ip().into(), socket).await?;
-            match key_of_peer(stream.get_ref().1)? == key {
+            match peer_key(stream.get_ref().1)? == key {
                 true => Ok(Box::new(stream) as _),
                 false => Err(io::Error::other("another node answers there")),
             }
@@ -119,18 +121,19 @@ impl Links for TlsLinks {
     }
 }
 
-fn key_in(info: &[u8]) -> Option<PublicKey> {
-    info.strip_prefix(KEY_HEAD)?.try_into().ok().map(PublicKey)
+fn parse_spki(spki: &[u8]) -> Option<PublicKey> {
+    spki.strip_prefix(SPKI_PREFIX)?.try_into().ok().map(PublicKey)
 }
 
-fn key_of_peer(connection: &CommonState) -> io::Result<PublicKey> {
-    let shown = connection.peer_certificates().and_then(|shown| key_in(shown.first()?));
-    shown.ok_or_else(|| io::Error::other("the peer shows no Ed25519 key"))
+fn peer_key(connection: &CommonState) -> io::Result<PublicKey> {
+    let presented =
+        connection.peer_certificates().and_then(|presented| parse_spki(presented.first()?));
+    presented.ok_or_else(|| io::Error::other("the peer shows no Ed25519 key"))
 }
 
 /// Accepts any raw key with which the handshake is signed.
 #[derive(Debug)]
-struct HoldsItsKey(WebPkiSupportedAlgorithms);
+struct RawKeyVerifier(WebPkiSupportedAlgorithms);
 
 /// What the two traits of rustls have in common.
 macro_rules! check_signatures {
@@ -163,7 +166,7 @@ macro_rules! check_signatures {
     };
 }
 
-impl ServerCertVerifier for HoldsItsKey {
+impl ServerCertVerifier for RawKeyVerifier {
     check_signatures!();
 
     fn verify_server_cert(
@@ -178,7 +181,7 @@ impl ServerCertVerifier for HoldsItsKey {
     }
 }
 
-impl ClientCertVerifier for HoldsItsKey {
+impl ClientCertVerifier for RawKeyVerifier {
     check_signatures!();
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -203,29 +206,29 @@ mod tests {
 
     use super::*;
 
-    /// Whether `asking` takes the other for the node of `expected`, and whom `is_self` takes it for.
-    async fn meet(
-        asking: &TlsLinks,
-        asked: &TlsLinks,
+    /// Whether `asking` takes the other for the node of `expected`, and whom `requested` takes it for.
+    async fn handshake(
+        client: &TlsLinks,
+        server: &TlsLinks,
         expected: PublicKey,
     ) -> (bool, Option<PublicKey>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let tcp_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let accepted = async {
-            let socket = listener.accept().await.unwrap().0;
-            asked.accept(LazyConfigAcceptor::new(Default::default(), socket).await?).await
+            let socket = tcp_listener.accept().await.unwrap().0;
+            server.accept(LazyConfigAcceptor::new(Default::default(), socket).await?).await
         };
         let (connected, accepted) =
-            join(asking.connect(listener.local_addr().unwrap(), expected), accepted).await;
+            join(client.connect(tcp_listener.local_addr().unwrap(), expected), accepted).await;
         (connected.is_ok(), accepted.ok().map(|(_, key)| key))
     }
 
     #[tokio::test]
-    async fn only_the_holder_of_a_key_is_taken_for_its_node() {
+    async fn handshake_requires_possession_of_the_expected_key() {
         let (one, other) = (TlsLinks::generate(), TlsLinks::generate());
-        let impostor = TlsLinks::showing(|_| other.key());
-        assert_eq!(meet(&one, &other, other.key()).await, (true, Some(one.key())));
-        assert!(!meet(&one, &TlsLinks::generate(), other.key()).await.0);
-        assert!(!meet(&one, &impostor, other.key()).await.0);
-        assert_eq!(meet(&impostor, &one, one.key()).await.1, None);
+        let impostor = TlsLinks::with_presented_key(|_| other.key());
+        assert_eq!(handshake(&one, &other, other.key()).await, (true, Some(one.key())));
+        assert!(!handshake(&one, &TlsLinks::generate(), other.key()).await.0);
+        assert!(!handshake(&one, &impostor, other.key()).await.0);
+        assert_eq!(handshake(&impostor, &one, one.key()).await.1, None);
     }
 }

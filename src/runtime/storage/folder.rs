@@ -20,17 +20,17 @@ use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::FeedLog;
 use crate::runtime::storage::local_feeds::LocalFeeds;
 use crate::runtime::storage::{
-    KeptSession, Storage, StorageFault, StorageWrite, TakenUp, Unkept, all_unkept,
+    AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
 };
 
 /// Files that are brought to the disk at the same time: its journal then takes several at once.
-const AT_ONCE: usize = 8;
+const MAX_PARALLEL_SYNCS: usize = 8;
 
 /// What follows every record, so that one which was cut short is told from one which was damaged.
-const END: u8 = 0xff;
+const END_MARKER: u8 = 0xff;
 
 /// Ends the name of a file that is not yet written.
-const UNFINISHED: &str = "new";
+const TEMP_EXTENSION: &str = "new";
 
 /// A folder of files. No two processes can have it open.
 pub struct FolderStorage {
@@ -44,26 +44,26 @@ pub struct FolderStorage {
 /// What stands before each record in a file. The first head of a file has no record: it tells how often the session was
 /// taken up, and how many bytes of the file are surely on the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Head {
+struct Header {
     record_bytes: u64,
     number: u64,
 }
 
 /// What a file says.
-struct Found {
+struct FileContents {
     /// How often the session was taken up before.
-    life: u64,
+    epoch: u64,
     /// By number; the first is the session.
     records: Vec<(u64, Vec<u8>)>,
     /// Where the next record belongs: after a crash there may be one beyond it that was not written to its end.
     end: u64,
     /// Whether there is more, which was not written to its end.
-    is_cut_short: bool,
+    is_truncated: bool,
     /// Whether there is more, which is not what was written.
-    is_damaged: bool,
+    is_corrupt: bool,
 }
 
-impl Head {
+impl Header {
     const BYTES: usize = 24;
 
     fn to_bytes(self) -> [u8; Self::BYTES] {
@@ -76,9 +76,10 @@ impl Head {
     }
 
     fn from_bytes(bytes: [u8; Self::BYTES]) -> Option<Self> {
-        let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| bytes[at + byte]));
-        let head = Self { record_bytes: number(0), number: number(8) };
-        (head.to_bytes() == bytes).then_some(head)
+        let number =
+            |offset: usize| u64::from_le_bytes(std::array::from_fn(|byte| bytes[offset + byte]));
+        let header = Self { record_bytes: number(0), number: number(8) };
+        (header.to_bytes() == bytes).then_some(header)
     }
 }
 
@@ -87,27 +88,27 @@ impl FolderStorage {
     ///
     /// # Errors
     /// The folder cannot be had, or is in use.
-    pub fn open(path: &Path) -> Result<Self, StorageFault> {
+    pub fn open(path: &Path) -> Result<Self, StorageError> {
         let mut storage = Self { path: path.to_owned(), lock: None, lengths: BTreeMap::new() };
-        storage.folder()?;
+        storage.ensure_locked()?;
         Ok(storage)
     }
 
-    fn folder(&mut self) -> Result<&Path, StorageFault> {
+    fn ensure_locked(&mut self) -> Result<&Path, StorageError> {
         let lock = self.path.join("lock");
         // Another folder may stand there by now.
-        let is_ours = |held: &File| -> std::io::Result<bool> {
-            let (held, found) = (held.metadata()?, std::fs::metadata(&lock)?);
-            Ok((held.dev(), held.ino()) == (found.dev(), found.ino()))
+        let is_ours = |locked: &File| -> std::io::Result<bool> {
+            let (locked, found) = (locked.metadata()?, std::fs::metadata(&lock)?);
+            Ok((locked.dev(), locked.ino()) == (found.dev(), found.ino()))
         };
         match &self.lock {
-            Some(held) if is_ours(held).unwrap_or(false) => return Ok(&self.path),
+            Some(locked) if is_ours(locked).unwrap_or(false) => return Ok(&self.path),
             // Whoever writes into a folder that was removed keeps nothing.
             Some(_) if !self.path.exists() => {
-                return Err(StorageFault::new("the store's folder is gone"));
+                return Err(StorageError::new("the store's folder is gone"));
             }
             _ if self.path.is_file() => {
-                return Err(StorageFault::new("this is a file, and sessions are kept in a folder"));
+                return Err(StorageError::new("this is a file, and sessions are kept in a folder"));
             }
             _ => {}
         }
@@ -117,23 +118,23 @@ impl FolderStorage {
             .mode(0o700)
             .create(&self.path)
             .and_then(|()| File::open(self.path.join(".."))?.sync_all())
-            .map_err(StorageFault::new)?;
-        let file = File::create(lock).map_err(StorageFault::new)?;
+            .map_err(StorageError::new)?;
+        let file = File::create(lock).map_err(StorageError::new)?;
         file.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => StorageFault::new("another process has it open"),
-            TryLockError::Error(error) => StorageFault::new(error),
+            TryLockError::WouldBlock => StorageError::new("another process has it open"),
+            TryLockError::Error(error) => StorageError::new(error),
         })?;
-        self.remove_unfinished().map_err(StorageFault::new)?;
+        self.remove_temp_files().map_err(StorageError::new)?;
         self.lock = Some(file);
         Ok(&self.path)
     }
 
     /// Removes what a process that was killed had begun to write.
-    fn remove_unfinished(&self) -> std::io::Result<()> {
+    fn remove_temp_files(&self) -> std::io::Result<()> {
         for entry in std::fs::read_dir(&self.path)? {
             let path = entry?.path();
             let is_ours = || SessionId::from_str(path.file_stem()?.to_str()?).ok();
-            if path.extension().is_some_and(|it| it == UNFINISHED) && is_ours().is_some() {
+            if path.extension().is_some_and(|it| it == TEMP_EXTENSION) && is_ours().is_some() {
                 std::fs::remove_file(path)?;
             }
         }
@@ -142,15 +143,15 @@ impl FolderStorage {
 }
 
 /// Adds a record as it stands in a file.
-fn add(text: &mut Vec<u8>, number: u64, record: &[u8]) {
-    text.extend(Head { record_bytes: record.len() as u64, number }.to_bytes());
-    text.extend(record);
-    text.push(END);
+fn encode_record(buffer: &mut Vec<u8>, number: u64, record: &[u8]) {
+    buffer.extend(Header { record_bytes: record.len() as u64, number }.to_bytes());
+    buffer.extend(record);
+    buffer.push(END_MARKER);
 }
 
 /// Makes these changes of one session, in their order, in a file of this length, where that is known. Returns what it is
 /// then; 0 where there is none.
-fn write(
+fn write_session(
     folder: &Path,
     session: SessionId,
     writes: &[&StorageWrite],
@@ -160,66 +161,68 @@ fn write(
     // What came before the last whole record, or the end, is of no use any more.
     let last = writes.iter().rposition(|it| !matches!(it, StorageWrite::Updates { .. }));
     let writes = &writes[last.unwrap_or(0)..];
-    let mut text = Vec::new();
-    for write in writes {
-        match write {
-            StorageWrite::Session { record, .. } => {
-                text.extend([0; Head::BYTES]);
-                add(&mut text, 0, record);
+    let mut buffer = Vec::new();
+    for write_session in writes {
+        match write_session {
+            StorageWrite::Checkpoint { record, .. } => {
+                buffer.extend([0; Header::BYTES]);
+                encode_record(&mut buffer, 0, record);
             }
-            StorageWrite::Updates { number, record, .. } => add(&mut text, *number, record),
-            StorageWrite::Forget(_) => remove(&path)?,
+            StorageWrite::Updates { number, record, .. } => {
+                encode_record(&mut buffer, *number, record)
+            }
+            StorageWrite::Delete(_) => remove_if_exists(&path)?,
         }
     }
     match writes {
-        [StorageWrite::Session { life, .. }, ..] => {
-            let first = Head { record_bytes: text.len() as u64, number: *life };
-            text[..Head::BYTES].copy_from_slice(&first.to_bytes());
-            let new = path.with_extension(UNFINISHED);
-            let written = File::create(&new).and_then(|mut file| {
-                file.write_all(&text)?;
+        [StorageWrite::Checkpoint { epoch, .. }, ..] => {
+            let first = Header { record_bytes: buffer.len() as u64, number: *epoch };
+            buffer[..Header::BYTES].copy_from_slice(&first.to_bytes());
+            let temp_path = path.with_extension(TEMP_EXTENSION);
+            let written = File::create(&temp_path).and_then(|mut file| {
+                file.write_all(&buffer)?;
                 file.sync_data()
             });
             // It must not take the room of others.
-            written.and_then(|()| std::fs::rename(&new, path)).inspect_err(|_| {
-                let _ = remove(&new);
+            written.and_then(|()| std::fs::rename(&temp_path, path)).inspect_err(|_| {
+                let _ = remove_if_exists(&temp_path);
             })?;
-            Ok(text.len() as u64)
+            Ok(buffer.len() as u64)
         }
-        _ if text.is_empty() => Ok(0),
+        _ if buffer.is_empty() => Ok(0),
         // Of a session that is not there nothing can be changed.
         _ => {
             let changed = || std::io::Error::other("somebody else has changed the session's file");
             let mut file = OpenOptions::new().read(true).write(true).open(path)?;
-            let found = file.seek(SeekFrom::End(0))?;
-            if length.is_some_and(|length| length != found) {
+            let actual_length = file.seek(SeekFrom::End(0))?;
+            if length.is_some_and(|length| length != actual_length) {
                 return Err(changed());
             }
-            file.write_all(&text)?;
+            file.write_all(&buffer)?;
             file.sync_data()?;
-            let length = found + text.len() as u64;
+            let length = actual_length + buffer.len() as u64;
             // It need not be on the disk: who reads an older one finds more than that.
-            let mut first = [0; Head::BYTES];
+            let mut first = [0; Header::BYTES];
             file.read_exact_at(&mut first, 0)?;
-            let first = Head::from_bytes(first).ok_or_else(changed)?;
-            file.write_all_at(&Head { record_bytes: length, ..first }.to_bytes(), 0)?;
+            let first = Header::from_bytes(first).ok_or_else(changed)?;
+            file.write_all_at(&Header { record_bytes: length, ..first }.to_bytes(), 0)?;
             Ok(length)
         }
     }
 }
 
 /// Gives a small file these contents, as a whole or not at all.
-fn replace(path: &Path, contents: &[u8]) -> std::io::Result<()> {
-    let new = path.with_extension(UNFINISHED);
+fn write_atomic(path: &Path, contents: &[u8]) -> std::io::Result<()> {
+    let temp_path = path.with_extension(TEMP_EXTENSION);
     let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
     file.write_all(contents)?;
     file.sync_data()?;
-    std::fs::rename(new, path)?;
+    std::fs::rename(temp_path, path)?;
     File::open(path.with_file_name("."))?.sync_all()
 }
 
-fn remove(path: &Path) -> std::io::Result<()> {
+fn remove_if_exists(path: &Path) -> std::io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed,
@@ -227,7 +230,7 @@ fn remove(path: &Path) -> std::io::Result<()> {
 }
 
 /// Whether the rest of a file is room that was never written, as a crash may leave it.
-fn is_unwritten(file: &mut File) -> std::io::Result<bool> {
+fn is_zero_filled(file: &mut File) -> std::io::Result<bool> {
     let mut bytes = [0; 4_096];
     loop {
         match file.read(&mut bytes)? {
@@ -238,51 +241,52 @@ fn is_unwritten(file: &mut File) -> std::io::Result<bool> {
     }
 }
 
-fn read(file: &mut File) -> std::io::Result<Found> {
-    let (mut left, mut surely_written) = (file.metadata()?.len(), 0);
-    let mut found =
-        Found { life: 0, records: vec![], end: 0, is_cut_short: false, is_damaged: false };
-    while left > 0 {
+fn read_records(file: &mut File) -> std::io::Result<FileContents> {
+    let (mut remaining, mut synced_length) = (file.metadata()?.len(), 0);
+    let mut contents =
+        FileContents { epoch: 0, records: vec![], end: 0, is_truncated: false, is_corrupt: false };
+    while remaining > 0 {
         // Until it is known to be otherwise.
-        found.is_cut_short = true;
-        let mut head = [0; Head::BYTES];
-        if left < head.len() as u64 {
+        contents.is_truncated = true;
+        let mut header = [0; Header::BYTES];
+        if remaining < header.len() as u64 {
             break;
         }
-        file.read_exact(&mut head)?;
-        left -= head.len() as u64;
-        let Some(Head { record_bytes, number }) = Head::from_bytes(head) else {
-            found.is_damaged = !head.ends_with(&[0]) || !is_unwritten(file)?;
+        file.read_exact(&mut header)?;
+        remaining -= header.len() as u64;
+        let Some(Header { record_bytes, number }) = Header::from_bytes(header) else {
+            contents.is_corrupt = !header.ends_with(&[0]) || !is_zero_filled(file)?;
             break;
         };
-        if found.end == 0 {
-            (found.life, found.end, found.is_cut_short) = (number, Head::BYTES as u64, false);
-            surely_written = record_bytes;
+        if contents.end == 0 {
+            (contents.epoch, contents.end, contents.is_truncated) =
+                (number, Header::BYTES as u64, false);
+            synced_length = record_bytes;
             continue;
         }
-        if left <= record_bytes {
+        if remaining <= record_bytes {
             break;
         }
         let mut record = vec![0; record_bytes as usize + 1];
         file.read_exact(&mut record)?;
-        left -= record.len() as u64;
+        remaining -= record.len() as u64;
         match record.pop() {
-            Some(END) => found.records.push((number, record)),
-            mark => {
-                found.is_damaged = mark != Some(0) || !is_unwritten(file)?;
+            Some(END_MARKER) => contents.records.push((number, record)),
+            marker => {
+                contents.is_corrupt = marker != Some(0) || !is_zero_filled(file)?;
                 break;
             }
         }
-        found.end = file.stream_position()?;
-        found.is_cut_short = false;
+        contents.end = file.stream_position()?;
+        contents.is_truncated = false;
     }
-    found.is_damaged |= found.end < surely_written;
-    Ok(found)
+    contents.is_corrupt |= contents.end < synced_length;
+    Ok(contents)
 }
 
 impl Storage for FolderStorage {
-    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), Unkept> {
-        let folder = self.folder().map_err(|fault| all_unkept(writes, &fault))?.to_owned();
+    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
+        let folder = self.ensure_locked().map_err(|error| fail_all(writes, &error))?.to_owned();
         let mut sessions = BTreeMap::<SessionId, Vec<&StorageWrite>>::new();
         for write in writes {
             sessions.entry(write.session()).or_default().push(write);
@@ -291,75 +295,76 @@ impl Storage for FolderStorage {
         let write_all = |sessions: &[(SessionId, Vec<&StorageWrite>)]| {
             let written = sessions.iter().map(|(session, writes)| {
                 let length = self.lengths.get(session).copied();
-                (*session, write(&folder, *session, writes, length))
+                (*session, write_session(&folder, *session, writes, length))
             });
             written.collect::<Vec<_>>()
         };
         let written = match &sessions[..] {
             [_] | [] => write_all(&sessions),
             many => std::thread::scope(|scope| {
-                let parts = many.chunks(many.len().div_ceil(AT_ONCE));
+                let parts = many.chunks(many.len().div_ceil(MAX_PARALLEL_SYNCS));
                 let parts: Vec<_> =
                     parts.map(|part| scope.spawn(move || write_all(part))).collect();
                 let parts = parts.into_iter();
                 parts.flat_map(|part| part.join().expect("writing does not panic")).collect()
             }),
         };
-        let mut unkept = Unkept::new();
+        let mut failures = WriteFailures::new();
         for (session, length) in written {
             match length {
                 Ok(0) => drop(self.lengths.remove(&session)),
                 Ok(length) => drop(self.lengths.insert(session, length)),
-                Err(error) => drop(unkept.insert(session, StorageFault::new(error))),
+                Err(error) => drop(failures.insert(session, StorageError::new(error))),
             }
         }
         if writes.iter().any(|write| !matches!(write, StorageWrite::Updates { .. }))
             && let Err(error) = File::open(folder).and_then(|folder| folder.sync_all())
         {
-            unkept = all_unkept(writes, &StorageFault::new(error));
+            failures = fail_all(writes, &StorageError::new(error));
         }
-        if unkept.is_empty() { Ok(()) } else { Err(unkept) }
+        if failures.is_empty() { Ok(()) } else { Err(failures) }
     }
 
-    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageFault> {
-        let names = std::fs::read_dir(self.folder()?).map_err(StorageFault::new)?;
+    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        let names = std::fs::read_dir(self.ensure_locked()?).map_err(StorageError::new)?;
         let session =
             |entry: std::fs::DirEntry| SessionId::from_str(entry.file_name().to_str()?).ok();
         let found = names.filter_map(|entry| entry.map(session).transpose());
-        let mut found: Vec<_> = found.collect::<Result<_, _>>().map_err(StorageFault::new)?;
+        let mut found: Vec<_> = found.collect::<Result<_, _>>().map_err(StorageError::new)?;
         found.sort_unstable();
         Ok(found)
     }
 
-    fn take_up(&mut self, session: SessionId, _: bool) -> Result<TakenUp, StorageFault> {
-        let path = self.folder()?.join(session.to_string());
+    fn acquire(&mut self, session: SessionId, _: bool) -> Result<AcquireOutcome, StorageError> {
+        let path = self.ensure_locked()?.join(session.to_string());
         let lengths = &mut self.lengths;
-        let taken_up = || -> std::io::Result<KeptSession> {
+        let acquire = || -> std::io::Result<StoredSession> {
             let mut file = OpenOptions::new().read(true).write(true).open(path)?;
             let length = file.metadata()?.len();
-            let Found { life, records, end, is_cut_short, is_damaged } = read(&mut file)?;
-            let is_damaged = is_damaged || lengths.get(&session).is_some_and(|it| *it != length);
-            let life = life + 1;
+            let FileContents { epoch, records, end, is_truncated, is_corrupt } =
+                read_records(&mut file)?;
+            let is_corrupt = is_corrupt || lengths.get(&session).is_some_and(|it| *it != length);
+            let epoch = epoch + 1;
             let mut records = records.into_iter();
-            let whole = records.next().map_or(vec![], |(_, record)| record);
+            let checkpoint = records.next().map_or(vec![], |(_, record)| record);
             // By number, each once. An empty record is none: the session is known to be damaged.
             let updates: BTreeMap<u64, Vec<u8>> = records.collect();
             let mut updates: Vec<_> = updates.into_values().collect();
-            if is_damaged {
+            if is_corrupt {
                 updates.push(vec![]);
-            } else if !whole.is_empty() {
+            } else if !checkpoint.is_empty() {
                 file.set_len(end)?;
                 file.rewind()?;
-                file.write_all(&Head { record_bytes: end, number: life }.to_bytes())?;
+                file.write_all(&Header { record_bytes: end, number: epoch }.to_bytes())?;
                 file.sync_data()?;
                 lengths.insert(session, end);
             }
-            Ok(KeptSession { life, session: whole, updates, is_cut_short })
+            Ok(StoredSession { epoch, checkpoint, updates, is_truncated })
         };
-        match taken_up() {
-            Ok(kept) => Ok(TakenUp::Kept(kept)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(TakenUp::Missing),
-            Err(error) => Err(StorageFault::new(error)),
+        match acquire() {
+            Ok(stored) => Ok(AcquireOutcome::Acquired(stored)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(AcquireOutcome::Missing),
+            Err(error) => Err(StorageError::new(error)),
         }
     }
 
@@ -367,33 +372,33 @@ impl Storage for FolderStorage {
         &mut self,
         tenant: &Tenant,
         change: Option<RosterChange>,
-    ) -> Result<Roster, StorageFault> {
+    ) -> Result<Roster, StorageError> {
         // The name of a tenant need not be fit for a file.
         let name = format!("agents-{}", blake3::hash(tenant.as_str().as_bytes()));
-        let path = self.folder()?.join(&name);
-        let damaged = |_| {
-            StorageFault::new(format!("`{name}` is damaged: remove it, and let agents join again"))
+        let path = self.ensure_locked()?.join(&name);
+        let corrupt = |_| {
+            StorageError::new(format!("`{name}` is damaged: remove it, and let agents join again"))
         };
         let mut roster = match std::fs::read(&path) {
-            Ok(record) => roster_from_bytes(&record).map_err(damaged)?,
+            Ok(record) => roster_from_bytes(&record).map_err(corrupt)?,
             Err(error) if error.kind() == ErrorKind::NotFound => Roster::default(),
-            Err(error) => return Err(StorageFault::new(error)),
+            Err(error) => return Err(StorageError::new(error)),
         };
         if let Some(change) = change {
             roster.apply(change);
-            replace(&path, &roster_to_bytes(&roster)).map_err(StorageFault::new)?;
+            write_atomic(&path, &roster_to_bytes(&roster)).map_err(StorageError::new)?;
         }
         Ok(roster)
     }
 
-    fn share_secret(&mut self, offered: [u8; 32]) -> Result<[u8; 32], StorageFault> {
-        let path = self.folder()?.join("secret");
+    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<[u8; 32], StorageError> {
+        let path = self.ensure_locked()?.join("secret");
         // One that was cut short is none.
-        if let Ok(Ok(kept)) = std::fs::read(&path).map(<[u8; 32]>::try_from) {
-            return Ok(kept);
+        if let Ok(Ok(stored)) = std::fs::read(&path).map(<[u8; 32]>::try_from) {
+            return Ok(stored);
         }
-        replace(&path, &offered).map_err(StorageFault::new)?;
-        Ok(offered)
+        write_atomic(&path, &candidate).map_err(StorageError::new)?;
+        Ok(candidate)
     }
 
     fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
@@ -412,7 +417,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_that_is_in_use_is_refused() {
+    fn locked_folder_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("deep/store");
         let storage = FolderStorage::open(&path).unwrap();
@@ -425,20 +430,20 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_that_of_the_first_who_offered_one() {
+    fn first_secret_wins_and_is_persisted() {
         let folder = tempfile::tempdir().unwrap();
         let mut storage = FolderStorage::open(folder.path()).unwrap();
-        assert_eq!(storage.share_secret([1; 32]), Ok([1; 32]));
+        assert_eq!(storage.get_or_init_secret([1; 32]), Ok([1; 32]));
         drop(storage);
         let mut storage = FolderStorage::open(folder.path()).unwrap();
-        assert_eq!(storage.share_secret([2; 32]), Ok([1; 32]));
+        assert_eq!(storage.get_or_init_secret([2; 32]), Ok([1; 32]));
         let secret = std::fs::metadata(folder.path().join("secret")).unwrap();
         assert_eq!(secret.mode() & 0o777, 0o600);
         assert_eq!(storage.sessions(), Ok(vec![]));
     }
 
     #[test]
-    fn what_is_none_of_ours_is_left_alone() {
+    fn unrelated_files_are_left_alone() {
         let folder = tempfile::tempdir().unwrap();
         let notes = folder.path().join("notes.txt");
         std::fs::write(&notes, "mine").unwrap();

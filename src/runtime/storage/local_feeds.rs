@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{FeedPosition, SessionId};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::{
-    Appended, ENTRY_BYTES, Entry, FEED_BYTES_MAX, FEEDS_MAX, FeedFault, FeedId, FeedLog,
-    FeedVerdict, NewEntry, PAGE_BYTES, Page,
+    AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
+    MAX_FEED_BYTES, MAX_FEEDS, NewEntry, PAGE_BYTES, Page,
 };
-use crate::runtime::storage::{KeptSession, Storage, StorageWrite};
+use crate::runtime::storage::{Storage, StorageWrite, StoredSession};
 
 /// Feeds that one process alone reads and writes.
 pub struct LocalFeeds {
@@ -30,16 +30,16 @@ struct Feed {
     head: FeedPosition,
     /// Microseconds since 1970.
     written_at: u64,
-    entries: VecDeque<Held>,
+    entries: VecDeque<StoredEntry>,
     /// Position and content of the entries, by name.
-    names: BTreeMap<u128, (FeedPosition, u64)>,
+    by_key: BTreeMap<u128, (FeedPosition, u64)>,
     bytes: usize,
     /// Bytes in the journal behind the feed as a whole; none if it has to be written as a whole.
     journaled: Option<usize>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Held {
+struct StoredEntry {
     previous: FeedPosition,
     position: FeedPosition,
     entry: NewEntry,
@@ -47,11 +47,11 @@ struct Held {
 
 /// What is added to a feed at once: one record of the journal.
 #[derive(Clone, Serialize, Deserialize)]
-struct Growth {
+struct JournalRecord {
     feed: FeedId,
     head: FeedPosition,
     written_at: u64,
-    entries: Vec<Held>,
+    entries: Vec<StoredEntry>,
 }
 
 impl LocalFeeds {
@@ -64,106 +64,109 @@ impl LocalFeeds {
         self.clock.wall().unix_microseconds.unsigned_abs()
     }
 
-    fn load(&mut self) -> Result<(), FeedFault> {
+    fn load(&mut self) -> Result<(), FeedError> {
         let Some(journal) = self.journal.as_mut().filter(|_| !self.is_loaded) else {
             return Ok(());
         };
         for key in journal.sessions()? {
-            match journal.take_up(key, false)?.kept().as_ref().and_then(Feed::restored) {
+            match journal.acquire(key, false)?.acquired().as_ref().and_then(Feed::restore) {
                 Some((id, feed)) => drop(self.feeds.insert(id, feed)),
                 // It is damaged. Its readers find a gap.
-                None => commit(&mut **journal, StorageWrite::Forget(key))?,
+                None => commit(&mut **journal, StorageWrite::Delete(key))?,
             }
         }
         self.is_loaded = true;
         Ok(())
     }
 
-    fn forget_unused(&mut self) -> Result<(), FeedFault> {
+    fn remove_expired(&mut self) -> Result<(), FeedError> {
         let oldest = self.now().saturating_sub(self.time_to_live.as_micros() as u64);
         for (id, _) in self.feeds.extract_if(.., |_, feed| feed.written_at <= oldest) {
             if let Some(journal) = &mut self.journal {
-                commit(&mut **journal, StorageWrite::Forget(key_of(&id)))?;
+                commit(&mut **journal, StorageWrite::Delete(journal_key(&id)))?;
             }
         }
         Ok(())
     }
 
     /// Writes to the journal first, so that nobody reads what is not kept.
-    fn grow(
+    fn append_batch(
         &mut self,
         id: &FeedId,
         head: FeedPosition,
-        entries: Vec<Held>,
-    ) -> Result<(), FeedFault> {
-        let growth = Growth { feed: id.clone(), head, written_at: self.now(), entries };
+        entries: Vec<StoredEntry>,
+    ) -> Result<(), FeedError> {
+        let batch = JournalRecord { feed: id.clone(), head, written_at: self.now(), entries };
         let feed = self.feeds.entry(id.clone()).or_default();
         if let Some(journal) = &mut self.journal {
-            let session = key_of(id);
-            let (journaled, write) = match feed.journaled.take().filter(|it| *it < FEED_BYTES_MAX) {
+            let session = journal_key(id);
+            let (journaled, write) = match feed.journaled.take().filter(|it| *it < MAX_FEED_BYTES) {
                 Some(before) => {
-                    let record = growth.to_bytes();
+                    let record = batch.to_bytes();
                     (
                         before + record.len(),
                         StorageWrite::Updates { session, number: before as u64, record },
                     )
                 }
                 None => {
-                    let entries = feed.entries.iter().chain(&growth.entries).cloned().collect();
-                    let record = Growth { entries, feed: id.clone(), ..growth }.to_bytes();
-                    (0, StorageWrite::Session { session, life: 0, record })
+                    let entries = feed.entries.iter().chain(&batch.entries).cloned().collect();
+                    let record = JournalRecord { entries, feed: id.clone(), ..batch }.to_bytes();
+                    (0, StorageWrite::Checkpoint { session, epoch: 0, record })
                 }
             };
             commit(&mut **journal, write)?;
             feed.journaled = Some(journaled);
         }
-        feed.take(growth);
+        feed.apply(batch);
         Ok(())
     }
 }
 
 impl FeedLog for LocalFeeds {
-    fn append(&mut self, id: &FeedId, entries: Vec<NewEntry>) -> Result<Appended, FeedFault> {
+    fn append(&mut self, id: &FeedId, entries: Vec<NewEntry>) -> Result<AppendResult, FeedError> {
         self.load()?;
-        self.forget_unused()?;
+        self.remove_expired()?;
         let (feed, now) = (self.feeds.get(id), self.now());
         if feed.is_none()
-            && self.feeds.keys().filter(|it| it.tenant == id.tenant).count() >= FEEDS_MAX
+            && self.feeds.keys().filter(|it| it.tenant == id.tenant).count() >= MAX_FEEDS
         {
-            return Err(FeedFault::TooMany(id.name.clone()));
+            return Err(FeedError::TooMany(id.name.clone()));
         }
         let mut head = feed.map_or(FeedPosition(now), |feed| feed.head);
-        let (mut names, mut added, mut verdicts) = (BTreeMap::new(), vec![], vec![]);
+        let (mut by_key, mut added, mut outcomes) = (BTreeMap::new(), vec![], vec![]);
         for entry in entries {
             let known =
-                feed.and_then(|feed| feed.names.get(&entry.name)).or(names.get(&entry.name));
-            verdicts.push(match known.copied() {
-                Some((at, content)) if content == entry.content => FeedVerdict::Duplicate(at),
-                Some((at, _)) => FeedVerdict::NameTaken(at),
+                feed.and_then(|feed| feed.by_key.get(&entry.key)).or(by_key.get(&entry.key));
+            outcomes.push(match known.copied() {
+                Some((position, content_digest)) if content_digest == entry.content_digest => {
+                    AppendOutcome::Duplicate(position)
+                }
+                Some((position, _)) => AppendOutcome::Conflict(position),
                 None => {
-                    let position = beyond(head, now);
-                    names.insert(entry.name, (position, entry.content));
-                    added.push(Held { previous: head, position, entry });
+                    let position = next_position(head, now);
+                    by_key.insert(entry.key, (position, entry.content_digest));
+                    added.push(StoredEntry { previous: head, position, entry });
                     head = position;
-                    FeedVerdict::Accepted(position)
+                    AppendOutcome::Accepted(position)
                 }
             });
         }
-        self.grow(id, head, added)?;
-        Ok(Appended { head, verdicts })
+        self.append_batch(id, head, added)?;
+        Ok(AppendResult { head, outcomes })
     }
 
-    fn read(&mut self, id: &FeedId, after: FeedPosition) -> Result<Page, FeedFault> {
+    fn read(&mut self, id: &FeedId, after: FeedPosition) -> Result<Page, FeedError> {
         self.load()?;
         let Some(feed) = self.feeds.get(id).filter(|feed| feed.head >= after) else {
-            let head = beyond(after, self.now());
-            return self.grow(id, head, vec![]).map(|()| Page { head, entries: vec![] });
+            let head = next_position(after, self.now());
+            return self.append_batch(id, head, vec![]).map(|()| Page { head, entries: vec![] });
         };
         let (mut entries, mut bytes) = (vec![], 0);
-        for held in feed.entries.range(feed.entries.partition_point(|it| it.position <= after)..) {
-            let record = held.entry.record.clone();
-            entries.push(Entry { previous: held.previous, position: held.position, record });
-            bytes += held.bytes();
+        for stored in feed.entries.range(feed.entries.partition_point(|it| it.position <= after)..)
+        {
+            let record = stored.entry.record.clone();
+            entries.push(Entry { previous: stored.previous, position: stored.position, record });
+            bytes += stored.bytes();
             if bytes >= PAGE_BYTES {
                 break;
             }
@@ -174,37 +177,37 @@ impl FeedLog for LocalFeeds {
 
 impl Feed {
     /// None if a record is damaged.
-    fn restored(kept: &KeptSession) -> Option<(FeedId, Self)> {
-        let whole = Growth::from_bytes(&kept.session)?;
-        let (id, mut feed) = (whole.feed.clone(), Self::default());
-        feed.take(whole);
-        for record in &kept.updates {
-            feed.take(Growth::from_bytes(record)?);
+    fn restore(stored: &StoredSession) -> Option<(FeedId, Self)> {
+        let checkpoint = JournalRecord::from_bytes(&stored.checkpoint)?;
+        let (id, mut feed) = (checkpoint.feed.clone(), Self::default());
+        feed.apply(checkpoint);
+        for record in &stored.updates {
+            feed.apply(JournalRecord::from_bytes(record)?);
         }
         Some((id, feed))
     }
 
-    fn take(&mut self, growth: Growth) {
-        (self.head, self.written_at) = (growth.head, growth.written_at);
-        for held in growth.entries {
-            self.bytes += held.bytes();
-            self.names.insert(held.entry.name, (held.position, held.entry.content));
-            self.entries.push_back(held);
+    fn apply(&mut self, batch: JournalRecord) {
+        (self.head, self.written_at) = (batch.head, batch.written_at);
+        for stored in batch.entries {
+            self.bytes += stored.bytes();
+            self.by_key.insert(stored.entry.key, (stored.position, stored.entry.content_digest));
+            self.entries.push_back(stored);
         }
-        while let Some(oldest) = self.entries.pop_front_if(|_| self.bytes > FEED_BYTES_MAX) {
+        while let Some(oldest) = self.entries.pop_front_if(|_| self.bytes > MAX_FEED_BYTES) {
             self.bytes -= oldest.bytes();
-            self.names.remove(&oldest.entry.name);
+            self.by_key.remove(&oldest.entry.key);
         }
     }
 }
 
-impl Held {
+impl StoredEntry {
     fn bytes(&self) -> usize {
-        self.entry.record.len() + ENTRY_BYTES
+        self.entry.record.len() + ENTRY_OVERHEAD_BYTES
     }
 }
 
-impl Growth {
+impl JournalRecord {
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = postcard::to_allocvec(self).expect("a Vec takes everything");
         bytes.extend(*blake3::hash(&bytes).as_bytes());
@@ -212,21 +215,21 @@ impl Growth {
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (text, digest) = bytes.split_last_chunk::<32>()?;
-        (blake3::hash(text) == *digest).then(|| postcard::from_bytes(text).ok())?
+        let (payload, digest) = bytes.split_last_chunk::<32>()?;
+        (blake3::hash(payload) == *digest).then(|| postcard::from_bytes(payload).ok())?
     }
 }
 
-fn beyond(position: FeedPosition, now: u64) -> FeedPosition {
+fn next_position(position: FeedPosition, now: u64) -> FeedPosition {
     FeedPosition(now.max(position.0.saturating_add(1)))
 }
 
-fn key_of(id: &FeedId) -> SessionId {
+fn journal_key(id: &FeedId) -> SessionId {
     let digest = blake3::hash(format!("{} {}", id.name, id.tenant.as_str()).as_bytes());
-    SessionId::from_bits(u128::from_le_bytes(std::array::from_fn(|at| digest.as_bytes()[at])))
+    SessionId::from_bits(u128::from_le_bytes(std::array::from_fn(|index| digest.as_bytes()[index])))
 }
 
-fn commit(journal: &mut dyn Storage, write: StorageWrite) -> Result<(), FeedFault> {
-    let mut unkept = journal.commit(&[write]).err().unwrap_or_default();
-    unkept.pop_first().map_or(Ok(()), |(_, fault)| Err(fault.into()))
+fn commit(journal: &mut dyn Storage, write: StorageWrite) -> Result<(), FeedError> {
+    let mut failures = journal.commit(&[write]).err().unwrap_or_default();
+    failures.pop_first().map_or(Ok(()), |(_, error)| Err(error.into()))
 }

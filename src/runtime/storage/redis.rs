@@ -5,20 +5,20 @@
 //! |---|---|
 //! | `weir:session:ID` | a stream: a session as a whole, and its updates since |
 //! | `weir:node:ADDRESS` | the lease of a node, which vanishes when it is not renewed |
-//! | `weir:of:ADDRESS` | a set of the sessions that a node has written; a hint, the streams decide |
+//! | `weir:owned:ADDRESS` | a set of the sessions that a node has written; a hint, the streams decide |
 //! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
 //! | `weir:agents:TENANT` | a hash of the keys of agents, by their names |
 //! | `weir:secret` | by which all servers know the links that one of them has made |
 //! | `weir:nodes` | a set of the addresses that had a lease |
 //!
-//! Entries have ids of the form `LIFE-NUMBER`, and Redis refuses one that is not greater than all before it. That makes
+//! Entries have ids of the form `EPOCH-NUMBER`, and Redis refuses one that is not greater than all before it. That makes
 //! the life of a session its fencing token. Who takes a session up begins the next life with an entry of its own: of two
 //! who try, one is refused. So is all that a former owner sends later. Each command has one key, as a Redis Cluster wants
 //! it.
 
 mod connection;
 mod feeds;
-mod member;
+mod identity;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -34,48 +34,48 @@ use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::FeedLog;
 use crate::runtime::storage::redis::feeds::RedisFeeds;
 use crate::runtime::storage::{
-    KeptSession, NodeAddress, Peer, Renewal, Storage, StorageFault, StorageWrite, TakenUp, Unkept,
-    all_unkept,
+    AcquireOutcome, LeaseRenewal, NodeAddress, Peer, Storage, StorageError, StorageWrite,
+    StoredSession, WriteFailures, fail_all,
 };
-use connection::{Answer, Link, read};
-pub use member::Member;
-use member::{Lease, Owner};
+use connection::{RedisConnection, Reply, parse_reply};
+pub use identity::NodeIdentity;
+use identity::{Lease, Owner};
 
 /// A session is cut into entries of this size, of which Redis moves each at once.
 const PART_BYTES: usize = 16 << 20;
 
-const NODES: &str = "weir:nodes";
-const SECRET: &str = "weir:secret";
+const NODES_KEY: &str = "weir:nodes";
+const SECRET_KEY: &str = "weir:secret";
 
 /// Follows every number of its life: nothing comes after the end of a session.
-const LAST: u64 = u64::MAX;
+const END_NUMBER: u64 = u64::MAX;
 
 /// How long whoever holds an address is given to say so.
-const GREETING_LIMIT: Duration = Duration::from_millis(500);
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A Redis as one node sees it.
 pub struct RedisStorage {
-    link: Link,
-    member: Member,
+    connection: RedisConnection,
+    identity: NodeIdentity,
     /// Streams that are not written for this long vanish.
     time_to_live: Duration,
     /// How many replicas must have a change before it counts as kept.
     replicas: u32,
     /// Sessions that this process owns, as far as it knows, with the last entry that it has sent of each.
-    held: BTreeMap<SessionId, Id>,
+    owned: BTreeMap<SessionId, EntryId>,
 }
 
 /// Of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Id {
-    life: u64,
+struct EntryId {
+    epoch: u64,
     number: u64,
 }
 
 /// What a stream says of its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Standing {
-    last: Id,
+struct StreamState {
+    last: EntryId,
     owner: Option<Owner>,
     has_ended: bool,
 }
@@ -84,31 +84,31 @@ type Entries = Vec<(String, Vec<(String, Vec<u8>)>)>;
 
 /// Commands that make changes, and how each shows that it has.
 #[derive(Default)]
-struct Plan {
+struct CommitPlan {
     commands: Vec<Cmd>,
     expected: Vec<(SessionId, Expected)>,
     /// The last entry before the updates of a session. Without it the Redis has lost something, and they are of no use.
-    formers: Vec<(SessionId, Id)>,
-    outdated: Vec<Outdated>,
+    predecessors: Vec<(SessionId, EntryId)>,
+    trim_points: Vec<TrimPoint>,
     /// These are not written: nobody here knows what they are changes of.
-    unkept: Unkept,
+    failures: WriteFailures,
 }
 
 /// What came before this entry is of no use once it is there.
 #[derive(Debug, Clone, Copy)]
-struct Outdated {
+struct TrimPoint {
     session: SessionId,
-    before: Id,
+    before: EntryId,
     has_ended: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Expected {
-    Entry(Id),
+    Entry(EntryId),
     Nothing,
 }
 
-impl Plan {
+impl CommitPlan {
     fn add(&mut self, session: SessionId, expected: Expected, command: Cmd) {
         self.commands.push(command);
         self.expected.push((session, expected));
@@ -126,70 +126,71 @@ impl RedisStorage {
     pub fn open(
         address: &str,
         time_to_live: Duration,
-        member: Member,
-    ) -> Result<Self, StorageFault> {
-        let (address, replicas) = without_replicas(address)?;
-        let mut link = Link::open(&address)?;
-        if replicas > 0 && link.is_cluster() {
-            return Err(StorageFault::new(
+        identity: NodeIdentity,
+    ) -> Result<Self, StorageError> {
+        let (address, replicas) = split_replicas_param(address)?;
+        let mut connection = RedisConnection::open(&address)?;
+        if replicas > 0 && connection.is_cluster() {
+            return Err(StorageError::new(
                 "`replicas` is not for a Redis Cluster: set its own min-replicas-to-write",
             ));
         }
-        refuse_double(&mut link, &member)?;
-        let held = BTreeMap::new();
-        let mut storage = Self { link, member, time_to_live, replicas, held };
+        check_address_unused(&mut connection, &identity)?;
+        let owned = BTreeMap::new();
+        let mut storage = Self { connection, identity, time_to_live, replicas, owned };
         storage.renew_lease()?;
         Ok(storage)
     }
 
-    fn plan(&mut self, writes: &[StorageWrite]) -> Plan {
-        let mut plan = Plan::default();
+    fn plan(&mut self, writes: &[StorageWrite]) -> CommitPlan {
+        let mut plan = CommitPlan::default();
         for write in writes {
             let session = write.session();
             match write {
-                StorageWrite::Session { life, record, .. } => {
-                    let held = self.held.entry(session).or_insert(Id { life: *life, number: 0 });
-                    let mut book = cmd("SADD");
-                    book.arg(sessions_of(self.member.address)).arg(session.to_string());
-                    plan.add(session, Expected::Nothing, book);
+                StorageWrite::Checkpoint { epoch, record, .. } => {
+                    let owned =
+                        self.owned.entry(session).or_insert(EntryId { epoch: *epoch, number: 0 });
+                    let mut register = cmd("SADD");
+                    register.arg(sessions_key(self.identity.address)).arg(session.to_string());
+                    plan.add(session, Expected::Nothing, register);
                     let parts = record.len().div_ceil(PART_BYTES).max(1);
-                    let mut first = held.add(session, true);
-                    first.arg("owner").arg(self.member.owner().to_string());
+                    let mut first = owned.next_xadd(session, true);
+                    first.arg("owner").arg(self.identity.owner().to_string());
                     first.arg("parts").arg(parts);
                     let has_ended = false;
-                    plan.outdated.push(Outdated { session, before: *held, has_ended });
-                    plan.add(session, Expected::Entry(*held), first);
+                    plan.trim_points.push(TrimPoint { session, before: *owned, has_ended });
+                    plan.add(session, Expected::Entry(*owned), first);
                     for part in 0..parts {
                         let bytes = &record[part * PART_BYTES..];
-                        let mut command = held.add(session, false);
+                        let mut command = owned.next_xadd(session, false);
                         command.arg("part").arg(&bytes[..bytes.len().min(PART_BYTES)]);
-                        plan.add(session, Expected::Entry(*held), command);
+                        plan.add(session, Expected::Entry(*owned), command);
                     }
                     // What comes next asks for the entry before it, which is to be small.
-                    let mut seal = held.add(session, false);
+                    let mut seal = owned.next_xadd(session, false);
                     seal.arg("seal").arg("");
-                    plan.add(session, Expected::Entry(*held), seal);
+                    plan.add(session, Expected::Entry(*owned), seal);
                 }
                 StorageWrite::Updates { record, .. } => {
-                    let Some(held) = self.held.get_mut(&session) else {
-                        plan.unkept.insert(session, StorageFault::Forgotten);
+                    let Some(owned) = self.owned.get_mut(&session) else {
+                        plan.failures.insert(session, StorageError::DataLost);
                         continue;
                     };
                     if plan.expected.iter().all(|(known, _)| *known != session) {
-                        plan.formers.push((session, *held));
+                        plan.predecessors.push((session, *owned));
                     }
-                    let mut command = held.add(session, false);
+                    let mut command = owned.next_xadd(session, false);
                     command.arg("update").arg(record.as_slice());
-                    plan.add(session, Expected::Entry(*held), command);
+                    plan.add(session, Expected::Entry(*owned), command);
                 }
-                StorageWrite::Forget(_) => {
-                    let Some(mut held) = self.held.remove(&session) else { continue };
-                    held.number = LAST - 1;
-                    let mut command = held.add(session, false);
+                StorageWrite::Delete(_) => {
+                    let Some(mut owned) = self.owned.remove(&session) else { continue };
+                    owned.number = END_NUMBER - 1;
+                    let mut command = owned.next_xadd(session, false);
                     command.arg("end").arg("");
                     let has_ended = true;
-                    plan.outdated.push(Outdated { session, before: held, has_ended });
-                    plan.add(session, Expected::Entry(held), command);
+                    plan.trim_points.push(TrimPoint { session, before: owned, has_ended });
+                    plan.add(session, Expected::Entry(owned), command);
                 }
             }
         }
@@ -197,263 +198,281 @@ impl RedisStorage {
     }
 
     /// What an answer says of a change.
-    fn judge(
+    fn check_reply(
         &mut self,
         session: SessionId,
         expected: Expected,
-        answer: Answer,
-    ) -> Result<(), StorageFault> {
-        let (id, refusal) = match (expected, answer) {
-            (Expected::Nothing, answer) => return answer.map(drop),
-            (Expected::Entry(_), Ok(Value::Nil)) => return Err(StorageFault::Forgotten),
+        reply: Reply,
+    ) -> Result<(), StorageError> {
+        let (id, error) = match (expected, reply) {
+            (Expected::Nothing, reply) => return reply.map(drop),
+            (Expected::Entry(_), Ok(Value::Nil)) => return Err(StorageError::DataLost),
             (Expected::Entry(_), Ok(_)) => return Ok(()),
-            (Expected::Entry(id), Err(refusal)) => (id, refusal),
+            (Expected::Entry(id), Err(error)) => (id, error),
         };
-        match self.standing(session)? {
-            None => Err(StorageFault::Forgotten),
+        match self.stream_state(session)? {
+            None => Err(StorageError::DataLost),
             // It was to end, and has.
-            Some(found) if found.has_ended && id.number == LAST => Ok(()),
-            Some(found) if found.has_ended || self.is_replaced(id.life, found) => {
-                Err(StorageFault::Replaced)
+            Some(found) if found.has_ended && id.number == END_NUMBER => Ok(()),
+            Some(found) if found.has_ended || self.is_fenced(id.epoch, found) => {
+                Err(StorageError::Fenced)
             }
             // It was sent twice.
             Some(found) if found.last >= id => Ok(()),
-            Some(_) => Err(refusal),
+            Some(_) => Err(error),
         }
     }
 
     /// Sessions of which these entries are gone.
-    fn lacking(&mut self, entries: &[(SessionId, Id)]) -> Result<Vec<SessionId>, StorageFault> {
-        let questions = entries.iter().map(|(session, id)| {
-            let mut question = cmd("XRANGE");
-            question.arg(key(*session)).arg(id.to_string()).arg(id.to_string());
-            question
+    fn find_missing(
+        &mut self,
+        entries: &[(SessionId, EntryId)],
+    ) -> Result<Vec<SessionId>, StorageError> {
+        let commands = entries.iter().map(|(session, id)| {
+            let mut command = cmd("XRANGE");
+            command.arg(session_key(*session)).arg(id.to_string()).arg(id.to_string());
+            command
         });
-        let answers = self.link.ask(&questions.collect::<Vec<_>>())?;
-        let mut lacking = vec![];
-        for ((session, _), answer) in entries.iter().zip(answers) {
-            lacking.extend(read::<Entries>(answer?)?.is_empty().then_some(*session));
+        let replies = self.connection.query_all(&commands.collect::<Vec<_>>())?;
+        let mut find_missing = vec![];
+        for ((session, _), reply) in entries.iter().zip(replies) {
+            find_missing.extend(parse_reply::<Entries>(reply?)?.is_empty().then_some(*session));
         }
-        Ok(lacking)
+        Ok(find_missing)
     }
 
     /// Whether somebody has gone on with a session since this node did in this life.
-    fn is_replaced(&self, life: u64, found: Standing) -> bool {
-        let is_other = |owner| owner != self.member.owner();
-        found.last.life > life || found.last.life == life && found.owner.is_some_and(is_other)
+    fn is_fenced(&self, epoch: u64, found: StreamState) -> bool {
+        let is_other = |owner| owner != self.identity.owner();
+        found.last.epoch > epoch || found.last.epoch == epoch && found.owner.is_some_and(is_other)
     }
 
-    fn standing(&mut self, session: SessionId) -> Result<Option<Standing>, StorageFault> {
+    fn stream_state(&mut self, session: SessionId) -> Result<Option<StreamState>, StorageError> {
         let mut last = cmd("XREVRANGE");
-        last.arg(key(session)).arg("+").arg("-").arg("COUNT").arg(1);
-        let entries: Entries = read(self.link.ask_one(&last)?)?;
+        last.arg(session_key(session)).arg("+").arg("-").arg("COUNT").arg(1);
+        let entries: Entries = parse_reply(self.connection.query(&last)?)?;
         let Some((id, fields)) = entries.first() else { return Ok(None) };
-        let last = Id::parse(id)?;
+        let last = EntryId::parse(id)?;
         // Each owner names itself in its first entry.
         let mut first = cmd("XRANGE");
-        first.arg(key(session)).arg(Id { number: 0, ..last }.to_string()).arg("+");
+        first.arg(session_key(session)).arg(EntryId { number: 0, ..last }.to_string()).arg("+");
         first.arg("COUNT").arg(1);
-        let first: Entries = read(self.link.ask_one(&first)?)?;
+        let first: Entries = parse_reply(self.connection.query(&first)?)?;
         let owner = first.first().and_then(|(_, fields)| field(fields, "owner"));
         let has_ended = field(fields, "end").is_some();
-        Ok(Some(Standing { last, owner: owner.and_then(Owner::parse), has_ended }))
+        Ok(Some(StreamState { last, owner: owner.and_then(Owner::parse), has_ended }))
     }
 
     /// Why a session is left to its owner, if it is.
-    fn claim_of(
+    fn check_owner(
         &mut self,
         owner: Owner,
-        from_others: bool,
-    ) -> Result<Option<TakenUp>, StorageFault> {
+        allow_takeover: bool,
+    ) -> Result<Option<AcquireOutcome>, StorageError> {
         // This node itself, or the one before it at its address.
-        if owner.address == self.member.address {
+        if owner.address == self.identity.address {
             return Ok(None);
         }
-        let questions = ["GET", "PTTL"].map(|name| {
-            let mut question = cmd(name);
-            question.arg(lease_of(owner.address));
-            question
+        let commands = ["GET", "PTTL"].map(|name| {
+            let mut command = cmd(name);
+            command.arg(lease_key(owner.address));
+            command
         });
-        let mut answers = self.link.ask(&questions)?.into_iter();
-        let mut next = || answers.next().unwrap_or(Ok(Value::Nil));
-        let (lease, left) = (read::<Option<Vec<u8>>>(next()?)?, read::<i64>(next()?)?);
+        let mut replies = self.connection.query_all(&commands)?.into_iter();
+        let mut next = || replies.next().unwrap_or(Ok(Value::Nil));
+        let (lease, remaining) =
+            (parse_reply::<Option<Vec<u8>>>(next()?)?, parse_reply::<i64>(next()?)?);
         let lease = lease.as_deref().and_then(Lease::parse).filter(|it| it.run == owner.run);
         Ok(match lease {
             // It has missed a renewal: it is gone, or will have its lease again at once.
-            Some(lease) if left < lease.lease_ms as i64 / 2 => Some(TakenUp::NotYet),
-            Some(Lease { is_encrypted, .. }) => {
-                Some(TakenUp::Elsewhere(NodeAddress { socket: owner.address, is_encrypted }))
+            Some(lease) if remaining < lease.lease_ms as i64 / 2 => {
+                Some(AcquireOutcome::RetryLater)
             }
-            None if from_others => None,
-            None => Some(TakenUp::NotYet),
+            Some(Lease { is_encrypted, .. }) => {
+                Some(AcquireOutcome::OwnedBy(NodeAddress { socket: owner.address, is_encrypted }))
+            }
+            None if allow_takeover => None,
+            None => Some(AcquireOutcome::RetryLater),
         })
     }
 
     /// Begins a life of a session; false where somebody else has, or has written to it meanwhile.
-    fn begin_life(&mut self, session: SessionId, life: u64) -> Result<bool, StorageFault> {
-        let (id, owner) = (Id { life, number: 0 }, self.member.owner());
-        let mut begin = entry(session, id, false);
+    fn begin_epoch(&mut self, session: SessionId, epoch: u64) -> Result<bool, StorageError> {
+        let (id, owner) = (EntryId { epoch, number: 0 }, self.identity.owner());
+        let mut begin = xadd(session, id, false);
         begin.arg("owner").arg(owner.to_string());
-        match self.link.ask_one(&begin) {
-            Ok(answer) => Ok(answer != Value::Nil),
-            Err(refusal) => match self.standing(session)? {
+        match self.connection.query(&begin) {
+            Ok(reply) => Ok(reply != Value::Nil),
+            Err(error) => match self.stream_state(session)? {
                 // Where it was sent twice, the first of them counted.
                 Some(found) if found.last == id && found.owner == Some(owner) => Ok(true),
-                Some(found) if found.last < id => Err(refusal),
+                Some(found) if found.last < id => Err(error),
                 Some(_) | None => Ok(false),
             },
         }
     }
 
     /// Removes what is of no use any more. What is left where that fails costs room, until the next time.
-    fn tidy(&mut self, outdated: &[Outdated], unkept: &Unkept) {
+    fn trim_streams(&mut self, trim_points: &[TrimPoint], failures: &WriteFailures) {
         let mut commands = vec![];
-        for Outdated { session, before, has_ended } in outdated {
-            if unkept.contains_key(session) {
+        for TrimPoint { session, before, has_ended } in trim_points {
+            if failures.contains_key(session) {
                 continue;
             }
             let (mut trim, mut expire) = (cmd("XTRIM"), cmd("PEXPIRE"));
-            trim.arg(key(*session)).arg("MINID").arg(before.to_string());
-            expire.arg(key(*session)).arg(self.time_to_live.as_millis() as u64);
+            trim.arg(session_key(*session)).arg("MINID").arg(before.to_string());
+            expire.arg(session_key(*session)).arg(self.time_to_live.as_millis() as u64);
             commands.extend([trim, expire]);
             if *has_ended {
-                commands.push(strike(self.member.address, &session.to_string()));
+                commands.push(unregister_session(self.identity.address, &session.to_string()));
             }
         }
-        let _ = self.link.ask(&commands);
+        let _ = self.connection.query_all(&commands);
     }
 
     /// Finds the life of a session that is to be forgotten, where this process has not had it. False where another node
     /// has it.
-    fn find_life(&mut self, session: SessionId) -> Result<bool, StorageFault> {
-        if self.held.contains_key(&session) {
+    fn load_epoch(&mut self, session: SessionId) -> Result<bool, StorageError> {
+        if self.owned.contains_key(&session) {
             return Ok(true);
         }
-        let found = self.standing(session)?.filter(|found| !found.has_ended);
-        let is_own = |owner: Owner| owner.address == self.member.address;
+        let found = self.stream_state(session)?.filter(|found| !found.has_ended);
+        let is_own = |owner: Owner| owner.address == self.identity.address;
         let Some(found) = found else { return Ok(true) };
         if found.owner.is_none_or(is_own) {
-            self.held.insert(session, found.last);
+            self.owned.insert(session, found.last);
             return Ok(true);
         }
         Ok(false)
     }
 
     /// Others go on with these.
-    fn let_go(&mut self, unkept: &Unkept) {
-        self.held.retain(|session, _| unkept.get(session) != Some(&StorageFault::Replaced));
+    fn drop_fenced(&mut self, failures: &WriteFailures) {
+        self.owned.retain(|session, _| failures.get(session) != Some(&StorageError::Fenced));
     }
 
     /// Addresses that had a lease, and what is left of it.
-    fn leases(&mut self) -> Result<Vec<(SocketAddr, Option<Lease>, i64)>, StorageFault> {
+    fn leases(&mut self) -> Result<Vec<(SocketAddr, Option<Lease>, i64)>, StorageError> {
         let mut members = cmd("SMEMBERS");
-        members.arg(NODES);
-        let members: Vec<String> = read(self.link.ask_one(&members)?)?;
-        let others = members.iter().filter_map(|member| member.parse::<SocketAddr>().ok());
-        let others: Vec<_> = others.filter(|other| *other != self.member.address).collect();
-        let questions = others.iter().flat_map(|other| ["GET", "PTTL"].map(|name| (name, other)));
-        let questions = questions.map(|(name, other)| {
-            let mut question = cmd(name);
-            question.arg(lease_of(*other));
-            question
+        members.arg(NODES_KEY);
+        let members: Vec<String> = parse_reply(self.connection.query(&members)?)?;
+        let peers = members.iter().filter_map(|address| address.parse::<SocketAddr>().ok());
+        let peers: Vec<_> = peers.filter(|peer| *peer != self.identity.address).collect();
+        let commands = peers.iter().flat_map(|peer| ["GET", "PTTL"].map(|name| (name, peer)));
+        let commands = commands.map(|(name, peer)| {
+            let mut command = cmd(name);
+            command.arg(lease_key(*peer));
+            command
         });
-        let answers = self.link.ask(&questions.collect::<Vec<_>>())?;
-        let answers: Vec<Value> = answers.into_iter().collect::<Result<_, _>>()?;
-        let leases = others.into_iter().zip(answers.chunks_exact(2)).map(|(other, answers)| {
-            let lease: Option<Vec<u8>> = read(answers[0].clone())?;
+        let replies = self.connection.query_all(&commands.collect::<Vec<_>>())?;
+        let replies: Vec<Value> = replies.into_iter().collect::<Result<_, _>>()?;
+        let leases = peers.into_iter().zip(replies.chunks_exact(2)).map(|(peer, replies)| {
+            let lease: Option<Vec<u8>> = parse_reply(replies[0].clone())?;
             let lease = lease.as_deref().and_then(Lease::parse);
-            Ok((other, lease, read(answers[1].clone())?))
+            Ok((peer, lease, parse_reply(replies[1].clone())?))
         });
         leases.collect()
     }
 }
 
 impl Storage for RedisStorage {
-    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), Unkept> {
-        let all = |fault: StorageFault| all_unkept(writes, &fault);
-        let mut replaced = vec![];
+    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
+        let fail = |error: StorageError| fail_all(writes, &error);
+        let mut fenced = vec![];
         for write in writes {
-            if let StorageWrite::Forget(session) = write
-                && !self.find_life(*session).map_err(all)?
+            if let StorageWrite::Delete(session) = write
+                && !self.load_epoch(*session).map_err(fail)?
             {
-                replaced.push((*session, StorageFault::Replaced));
+                fenced.push((*session, StorageError::Fenced));
             }
         }
-        let Plan { commands, expected, formers, outdated, mut unkept } = self.plan(writes);
-        unkept.extend(replaced);
-        let answers = self.link.ask(&commands).map_err(all)?;
-        for ((session, expected), answer) in expected.into_iter().zip(answers) {
+        let CommitPlan { commands, expected, predecessors, trim_points, mut failures } =
+            self.plan(writes);
+        failures.extend(fenced);
+        let replies = self.connection.query_all(&commands).map_err(fail)?;
+        for ((session, expected), reply) in expected.into_iter().zip(replies) {
             // One of those that follow a refused one says no more.
-            if !unkept.contains_key(&session)
-                && let Err(fault) = self.judge(session, expected, answer)
+            if !failures.contains_key(&session)
+                && let Err(error) = self.check_reply(session, expected, reply)
             {
-                unkept.insert(session, fault);
+                failures.insert(session, error);
             }
         }
-        if self.link.is_doubtful() {
-            for session in self.lacking(&formers).map_err(all)? {
-                unkept.entry(session).or_insert(StorageFault::Forgotten);
+        if self.connection.may_have_lost_data() {
+            for session in self.find_missing(&predecessors).map_err(fail)? {
+                failures.entry(session).or_insert(StorageError::DataLost);
             }
         }
-        self.link.await_replicas(self.replicas).map_err(all)?;
-        for Outdated { session, .. } in outdated.iter().filter(|it| it.has_ended) {
+        self.connection.await_replicas(self.replicas).map_err(fail)?;
+        for TrimPoint { session, .. } in trim_points.iter().filter(|it| it.has_ended) {
             // Nothing is left of it that would have to be ended.
-            if unkept.get(session) == Some(&StorageFault::Forgotten) {
-                unkept.remove(session);
+            if failures.get(session) == Some(&StorageError::DataLost) {
+                failures.remove(session);
             }
         }
-        if !outdated.is_empty() {
-            self.tidy(&outdated, &unkept);
+        if !trim_points.is_empty() {
+            self.trim_streams(&trim_points, &failures);
         }
-        self.let_go(&unkept);
-        if unkept.is_empty() { Ok(()) } else { Err(unkept) }
+        self.drop_fenced(&failures);
+        if failures.is_empty() { Ok(()) } else { Err(failures) }
     }
 
-    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageFault> {
+    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         let mut own = cmd("SMEMBERS");
-        own.arg(sessions_of(self.member.address));
-        let own: Vec<String> = read(self.link.ask_one(&own)?)?;
+        own.arg(sessions_key(self.identity.address));
+        let own: Vec<String> = parse_reply(self.connection.query(&own)?)?;
         let mut own: Vec<SessionId> = own.iter().filter_map(|name| name.parse().ok()).collect();
         own.sort_unstable();
         Ok(own)
     }
 
-    fn take_up(&mut self, session: SessionId, from_others: bool) -> Result<TakenUp, StorageFault> {
+    fn acquire(
+        &mut self,
+        session: SessionId,
+        allow_takeover: bool,
+    ) -> Result<AcquireOutcome, StorageError> {
         loop {
-            let found = self.standing(session)?.filter(|found| !found.has_ended);
-            let Some(Standing { last, owner, .. }) = found else {
-                self.held.remove(&session);
-                self.link.ask_one(&strike(self.member.address, &session.to_string()))?;
-                return Ok(TakenUp::Missing);
+            let found = self.stream_state(session)?.filter(|found| !found.has_ended);
+            let Some(StreamState { last, owner, .. }) = found else {
+                self.owned.remove(&session);
+                self.connection
+                    .query(&unregister_session(self.identity.address, &session.to_string()))?;
+                return Ok(AcquireOutcome::Missing);
             };
             if let Some(owner) = owner
-                && let Some(claim) = self.claim_of(owner, from_others)?
+                && let Some(claim) = self.check_owner(owner, allow_takeover)?
             {
                 return Ok(claim);
             }
-            let life = last.life + 1;
-            if !self.begin_life(session, life)? {
+            let epoch = last.epoch + 1;
+            if !self.begin_epoch(session, epoch)? {
                 continue;
             }
-            let (mut all, mut book) = (cmd("XRANGE"), cmd("SADD"));
-            all.arg(key(session)).arg("-").arg("+");
-            book.arg(sessions_of(self.member.address)).arg(session.to_string());
-            self.link.ask_one(&book)?;
-            if let Some(owner) = owner.filter(|owner| owner.address != self.member.address) {
-                self.link.ask_one(&strike(owner.address, &session.to_string()))?;
+            let (mut range, mut register) = (cmd("XRANGE"), cmd("SADD"));
+            range.arg(session_key(session)).arg("-").arg("+");
+            register.arg(sessions_key(self.identity.address)).arg(session.to_string());
+            self.connection.query(&register)?;
+            if let Some(owner) = owner.filter(|owner| owner.address != self.identity.address) {
+                self.connection.query(&unregister_session(owner.address, &session.to_string()))?;
             }
-            let entries: Entries = read(self.link.ask_one(&all)?)?;
-            self.held.insert(session, Id { life, number: 0 });
-            return Ok(match contents(entries) {
-                Some((session, updates)) => {
-                    let is_cut_short = false;
-                    TakenUp::Kept(KeptSession { life, session, updates, is_cut_short })
+            let entries: Entries = parse_reply(self.connection.query(&range)?)?;
+            self.owned.insert(session, EntryId { epoch, number: 0 });
+            return Ok(match decode_stream(entries) {
+                Some((checkpoint, updates)) => {
+                    let is_truncated = false;
+                    AcquireOutcome::Acquired(StoredSession {
+                        epoch,
+                        checkpoint,
+                        updates,
+                        is_truncated,
+                    })
                 }
                 None => {
                     // It has vanished meanwhile.
-                    self.held.remove(&session);
-                    self.link.ask_one(&strike(self.member.address, &session.to_string()))?;
-                    TakenUp::Missing
+                    self.owned.remove(&session);
+                    self.connection
+                        .query(&unregister_session(self.identity.address, &session.to_string()))?;
+                    AcquireOutcome::Missing
                 }
             });
         }
@@ -463,127 +482,132 @@ impl Storage for RedisStorage {
         &mut self,
         tenant: &Tenant,
         change: Option<RosterChange>,
-    ) -> Result<Roster, StorageFault> {
+    ) -> Result<Roster, StorageError> {
         let agents = format!("weir:agents:{}", tenant.as_str());
         if let Some(change) = change {
             match change {
                 RosterChange::Add(name, key) => {
-                    self.link.ask_one(cmd("HSETNX").arg(&agents).arg(name).arg(&key.0[..]))?
+                    self.connection.query(cmd("HSETNX").arg(&agents).arg(name).arg(&key.0[..]))?
                 }
                 RosterChange::Remove(name) => {
-                    self.link.ask_one(cmd("HDEL").arg(&agents).arg(name))?
+                    self.connection.query(cmd("HDEL").arg(&agents).arg(name))?
                 }
             };
-            self.link.await_replicas(self.replicas)?;
+            self.connection.await_replicas(self.replicas)?;
         }
-        let kept: BTreeMap<String, Vec<u8>> =
-            read(self.link.ask_one(cmd("HGETALL").arg(&agents))?)?;
+        let stored: BTreeMap<String, Vec<u8>> =
+            parse_reply(self.connection.query(cmd("HGETALL").arg(&agents))?)?;
         let keys =
-            kept.into_iter().map(|(name, key)| Some((name, PublicKey(key.try_into().ok()?))));
+            stored.into_iter().map(|(name, key)| Some((name, PublicKey(key.try_into().ok()?))));
         let roster = keys.collect::<Option<_>>().map(Roster);
-        roster.ok_or_else(|| StorageFault::new(format!("`{agents}` holds something else")))
+        roster.ok_or_else(|| StorageError::new(format!("`{agents}` holds something else")))
     }
 
-    fn release(&mut self, session: SessionId) -> Result<(), StorageFault> {
-        let Some(held) = self.held.remove(&session) else { return Ok(()) };
-        let mut nobody = entry(session, Id { life: held.life + 1, number: 0 }, false);
-        nobody.arg("owner").arg("");
-        self.link.ask(&[nobody, strike(self.member.address, &session.to_string())]).map(drop)
+    fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
+        let Some(owned) = self.owned.remove(&session) else { return Ok(()) };
+        let mut clear_owner = xadd(session, EntryId { epoch: owned.epoch + 1, number: 0 }, false);
+        clear_owner.arg("owner").arg("");
+        self.connection
+            .query_all(&[
+                clear_owner,
+                unregister_session(self.identity.address, &session.to_string()),
+            ])
+            .map(drop)
     }
 
     /// Whoever wants its sessions need not wait until its lease has run out.
     fn close(&mut self) {
         let mut release = cmd("DEL");
-        release.arg(lease_of(self.member.address));
-        let _ = self.link.ask_one(&release);
+        release.arg(lease_key(self.identity.address));
+        let _ = self.connection.query(&release);
     }
 
     fn feeds(&self, _: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
         Some(Box::new(RedisFeeds {
-            link: self.link.another(),
+            connection: self.connection.duplicate(),
             time_to_live,
             replicas: self.replicas,
         }))
     }
 
     fn lease(&self) -> Option<Duration> {
-        Some(self.member.lease)
+        Some(self.identity.lease)
     }
 
-    fn renew_lease(&mut self) -> Result<Renewal, StorageFault> {
+    fn renew_lease(&mut self) -> Result<LeaseRenewal, StorageError> {
         let (mut renew, mut list) = (cmd("SET"), cmd("SADD"));
-        renew.arg(lease_of(self.member.address)).arg(self.member.lease(self.held.len()));
-        renew.arg("PX").arg(self.member.lease.as_millis() as u64).arg("GET");
-        list.arg(NODES).arg(self.member.address.to_string());
-        let before = self.link.ask(&[renew, list])?.swap_remove(0)?;
-        let before = read::<Option<Vec<u8>>>(before)?.as_deref().and_then(Lease::parse);
-        let was_held = before.is_some_and(|lease| lease.run == self.member.run);
-        let others = self.leases()?.into_iter().filter_map(|(socket, lease, left)| {
+        renew.arg(lease_key(self.identity.address)).arg(self.identity.lease_json(self.owned.len()));
+        renew.arg("PX").arg(self.identity.lease.as_millis() as u64).arg("GET");
+        list.arg(NODES_KEY).arg(self.identity.address.to_string());
+        let before = self.connection.query_all(&[renew, list])?.swap_remove(0)?;
+        let before = parse_reply::<Option<Vec<u8>>>(before)?.as_deref().and_then(Lease::parse);
+        let was_held = before.is_some_and(|lease| lease.run == self.identity.run);
+        let peers = self.leases()?.into_iter().filter_map(|(socket, lease, remaining)| {
             let Lease { host, sessions, is_encrypted, key, .. } = lease?;
             let address = NodeAddress { socket, is_encrypted };
-            let lease_left = Duration::from_millis(left.max(0) as u64);
-            Some(Peer { address, host, sessions, lease_left, key })
+            let lease_remaining = Duration::from_millis(remaining.max(0) as u64);
+            Some(Peer { address, host, sessions, lease_remaining, key })
         });
-        let is_anew = self.link.was_opened() || !was_held;
-        let own = Peer {
+        let store_was_reset = self.connection.take_reconnected() || !was_held;
+        let local = Peer {
             address: NodeAddress {
-                socket: self.member.address,
-                is_encrypted: self.member.is_encrypted,
+                socket: self.identity.address,
+                is_encrypted: self.identity.is_encrypted,
             },
-            host: self.member.host.clone(),
-            sessions: self.held.len(),
-            lease_left: self.member.lease,
-            key: Some(self.member.key),
+            host: self.identity.host.clone(),
+            sessions: self.owned.len(),
+            lease_remaining: self.identity.lease,
+            key: Some(self.identity.key),
         };
-        Ok(Renewal { own, others: others.collect(), is_anew })
+        Ok(LeaseRenewal { local, peers: peers.collect(), store_was_reset })
     }
 
-    fn revoke_lease(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageFault> {
-        if lease_at(&mut self.link, address)?.is_some_and(|lease| lease.key == Some(key)) {
+    fn revoke_lease(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
+        if read_lease(&mut self.connection, address)?.is_some_and(|lease| lease.key == Some(key)) {
             // A new run that has come in between finds its lease gone, and looks at its sessions again.
-            self.link.ask_one(cmd("DEL").arg(lease_of(address)))?;
+            self.connection.query(cmd("DEL").arg(lease_key(address)))?;
         }
         Ok(())
     }
 
-    fn review(&mut self) -> Result<Unkept, StorageFault> {
-        let mut unkept = Unkept::new();
-        for (session, held) in self.held.clone() {
-            match self.standing(session)? {
-                Some(found) if self.is_replaced(held.life, found) => {
-                    unkept.insert(session, StorageFault::Replaced);
+    fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
+        let mut failures = WriteFailures::new();
+        for (session, owned) in self.owned.clone() {
+            match self.stream_state(session)? {
+                Some(found) if self.is_fenced(owned.epoch, found) => {
+                    failures.insert(session, StorageError::Fenced);
                 }
-                Some(found) if found.last >= held => {}
-                Some(_) | None => drop(unkept.insert(session, StorageFault::Forgotten)),
+                Some(found) if found.last >= owned => {}
+                Some(_) | None => drop(failures.insert(session, StorageError::DataLost)),
             }
         }
-        self.let_go(&unkept);
-        Ok(unkept)
+        self.drop_fenced(&failures);
+        Ok(failures)
     }
 
-    fn orphans(&mut self, limit: usize) -> Result<Vec<SessionId>, StorageFault> {
+    fn orphans(&mut self, limit: usize) -> Result<Vec<SessionId>, StorageError> {
         let mut orphans = vec![];
         for (address, lease, _) in self.leases()? {
             if lease.is_some() {
                 continue;
             }
-            let mut some = cmd("SRANDMEMBER");
-            some.arg(sessions_of(address)).arg(limit);
-            let some: Vec<String> = read(self.link.ask_one(&some)?)?;
-            if some.is_empty() {
-                let mut unlist = cmd("SREM");
-                unlist.arg(NODES).arg(address.to_string());
-                self.link.ask_one(&unlist)?;
+            let mut sample = cmd("SRANDMEMBER");
+            sample.arg(sessions_key(address)).arg(limit);
+            let sample: Vec<String> = parse_reply(self.connection.query(&sample)?)?;
+            if sample.is_empty() {
+                let mut unregister = cmd("SREM");
+                unregister.arg(NODES_KEY).arg(address.to_string());
+                self.connection.query(&unregister)?;
             }
-            for name in some {
+            for name in sample {
                 let session = name.parse::<SessionId>().ok();
-                let is_there = match session {
-                    Some(session) => self.standing(session)?.is_some_and(|it| !it.has_ended),
+                let exists = match session {
+                    Some(session) => self.stream_state(session)?.is_some_and(|it| !it.has_ended),
                     None => false,
                 };
-                match session.filter(|_| is_there) {
+                match session.filter(|_| exists) {
                     Some(session) => orphans.push(session),
-                    None => drop(self.link.ask_one(&strike(address, &name))?),
+                    None => drop(self.connection.query(&unregister_session(address, &name))?),
                 }
             }
         }
@@ -591,75 +615,80 @@ impl Storage for RedisStorage {
         Ok(orphans)
     }
 
-    fn share_secret(&mut self, offered: [u8; 32]) -> Result<[u8; 32], StorageFault> {
-        let mut offer = ::redis::cmd("SET");
-        offer.arg(SECRET).arg(&offered[..]).arg("NX");
-        self.link.ask_one(&offer)?;
-        let kept: Vec<u8> = read(self.link.ask_one(::redis::cmd("GET").arg(SECRET))?)?;
-        kept.try_into().map_err(|_| StorageFault::new("`weir:secret` holds something else"))
+    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<[u8; 32], StorageError> {
+        let mut set = ::redis::cmd("SET");
+        set.arg(SECRET_KEY).arg(&candidate[..]).arg("NX");
+        self.connection.query(&set)?;
+        let stored: Vec<u8> =
+            parse_reply(self.connection.query(::redis::cmd("GET").arg(SECRET_KEY))?)?;
+        stored.try_into().map_err(|_| StorageError::new("`weir:secret` holds something else"))
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.link.warnings.clone()
+        self.connection.warnings.clone()
     }
 }
 
-impl std::fmt::Display for Id {
+impl std::fmt::Display for EntryId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}-{}", self.life, self.number)
+        write!(f, "{}-{}", self.epoch, self.number)
     }
 }
 
-impl Id {
+impl EntryId {
     /// The command that adds the next entry, whose fields are to follow.
-    fn add(&mut self, session: SessionId, makes_stream: bool) -> Cmd {
+    fn next_xadd(&mut self, session: SessionId, create_stream: bool) -> Cmd {
         self.number += 1;
-        entry(session, *self, makes_stream)
+        xadd(session, *self, create_stream)
     }
 
-    fn parse(text: &str) -> Result<Self, StorageFault> {
+    fn parse(text: &str) -> Result<Self, StorageError> {
         let parsed = || {
-            let (life, number) = text.split_once('-')?;
+            let (epoch, number) = text.split_once('-')?;
             // Nobody has had so many lives.
-            let life: u32 = life.parse().ok()?;
-            Some(Self { life: life.into(), number: number.parse().ok()? })
+            let epoch: u32 = epoch.parse().ok()?;
+            Some(Self { epoch: epoch.into(), number: number.parse().ok()? })
         };
-        parsed().ok_or_else(|| StorageFault::new(format!("`{text}` is the id of no entry")))
+        parsed().ok_or_else(|| StorageError::new(format!("`{text}` is the id of no entry")))
     }
 }
 
-/// Adds an entry, to a stream that is there unless it `makes_stream`.
-fn entry(session: SessionId, id: Id, makes_stream: bool) -> Cmd {
+/// Adds an entry, to a stream that is there unless it `create_stream`.
+fn xadd(session: SessionId, id: EntryId, create_stream: bool) -> Cmd {
     let mut command = cmd("XADD");
-    command.arg(key(session));
-    if !makes_stream {
+    command.arg(session_key(session));
+    if !create_stream {
         command.arg("NOMKSTREAM");
     }
     command.arg(id.to_string());
     command
 }
 
-fn key(session: SessionId) -> String {
+fn session_key(session: SessionId) -> String {
     format!("weir:session:{session}")
 }
 
-fn lease_of(address: SocketAddr) -> String {
+fn lease_key(address: SocketAddr) -> String {
     format!("weir:node:{address}")
 }
 
-fn lease_at(link: &mut Link, address: SocketAddr) -> Result<Option<Lease>, StorageFault> {
-    let lease: Option<Vec<u8>> = read(link.ask_one(cmd("GET").arg(lease_of(address)))?)?;
+fn read_lease(
+    connection: &mut RedisConnection,
+    address: SocketAddr,
+) -> Result<Option<Lease>, StorageError> {
+    let lease: Option<Vec<u8>> =
+        parse_reply(connection.query(cmd("GET").arg(lease_key(address)))?)?;
     Ok(lease.as_deref().and_then(Lease::parse))
 }
 
-fn sessions_of(address: SocketAddr) -> String {
-    format!("weir:of:{address}")
+fn sessions_key(address: SocketAddr) -> String {
+    format!("weir:owned:{address}")
 }
 
 /// Takes a session off the list of a node.
-fn strike(address: SocketAddr, session: &str) -> Cmd {
+fn unregister_session(address: SocketAddr, session: &str) -> Cmd {
     let mut command = cmd("SREM");
-    command.arg(sessions_of(address)).arg(session);
+    command.arg(sessions_key(address)).arg(session);
     command
 }
 
@@ -668,66 +697,69 @@ fn field<'a>(fields: &'a [(String, Vec<u8>)], name: &str) -> Option<&'a [u8]> {
 }
 
 /// The last session that was written to its end, and the updates since; none where it has ended.
-fn contents(entries: Entries) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
-    let (mut kept, mut begun, mut left) = (None, vec![], 0);
+fn decode_stream(entries: Entries) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
+    let (mut stored, mut partial, mut remaining) = (None, vec![], 0);
     for (_, fields) in entries {
         if let Some(parts) = field(&fields, "parts") {
-            (begun, left) = (vec![], std::str::from_utf8(parts).ok()?.parse().ok()?);
+            (partial, remaining) = (vec![], std::str::from_utf8(parts).ok()?.parse().ok()?);
         }
         for (name, value) in fields {
             match name.as_str() {
-                "part" if left > 0 => {
-                    begun.extend(value);
-                    left -= 1;
-                    if left == 0 {
-                        kept = Some((std::mem::take(&mut begun), vec![]));
+                "part" if remaining > 0 => {
+                    partial.extend(value);
+                    remaining -= 1;
+                    if remaining == 0 {
+                        stored = Some((std::mem::take(&mut partial), vec![]));
                     }
                 }
-                "update" => kept.iter_mut().for_each(|(_, updates)| updates.push(value.clone())),
-                "end" => kept = None,
+                "update" => stored.iter_mut().for_each(|(_, updates)| updates.push(value.clone())),
+                "end" => stored = None,
                 _ => {}
             }
         }
     }
-    kept
+    stored
 }
 
 /// Refuses to start where another node answers at this one's address. A lease that is left of a node which was killed
 /// answers nothing.
-fn refuse_double(link: &mut Link, member: &Member) -> Result<(), StorageFault> {
-    let Some(lease) = lease_at(link, member.address)? else { return Ok(()) };
-    if !answers(member.address) {
+fn check_address_unused(
+    connection: &mut RedisConnection,
+    identity: &NodeIdentity,
+) -> Result<(), StorageError> {
+    let Some(lease) = read_lease(connection, identity.address)? else { return Ok(()) };
+    if !is_reachable(identity.address) {
         return Ok(());
     }
-    Err(StorageFault::new(format!(
+    Err(StorageError::new(format!(
         "another node, on {}, answers at {}: name this one's own address with --advertise",
-        lease.host, member.address
+        lease.host, identity.address
     )))
 }
 
 /// Whether a server is heard of at an address within a moment.
-fn answers(address: SocketAddr) -> bool {
-    let asked = || -> std::io::Result<usize> {
-        let mut socket = TcpStream::connect_timeout(&address, GREETING_LIMIT)?;
-        socket.set_read_timeout(Some(GREETING_LIMIT))?;
+fn is_reachable(address: SocketAddr) -> bool {
+    let probe = || -> std::io::Result<usize> {
+        let mut socket = TcpStream::connect_timeout(&address, HEALTH_CHECK_TIMEOUT)?;
+        socket.set_read_timeout(Some(HEALTH_CHECK_TIMEOUT))?;
         socket.write_all(b"GET /api/v1/health HTTP/1.0\r\n\r\n")?;
         socket.read(&mut [0; 16])
     };
-    asked().is_ok_and(|read| read > 0)
+    probe().is_ok_and(|read| read > 0)
 }
 
 /// The address without `replicas`, which is ours, and how many it names.
-fn without_replicas(address: &str) -> Result<(String, u32), StorageFault> {
-    let Some((place, query)) = address.split_once('?') else { return Ok((address.to_owned(), 0)) };
+fn split_replicas_param(address: &str) -> Result<(String, u32), StorageError> {
+    let Some((base, query)) = address.split_once('?') else { return Ok((address.to_owned(), 0)) };
     let (own, others): (Vec<&str>, Vec<&str>) =
         query.split('&').partition(|item| item.starts_with("replicas="));
     let replicas = match own.first().and_then(|item| item.strip_prefix("replicas=")) {
         None => 0,
         Some(count) => count.parse().map_err(|_| {
-            StorageFault::new(format!("`replicas` is a whole number, not `{count}`"))
+            StorageError::new(format!("`replicas` is a whole number, not `{count}`"))
         })?,
     };
     let others = others.join("&");
-    let address = if others.is_empty() { place.to_owned() } else { format!("{place}?{others}") };
+    let address = if others.is_empty() { base.to_owned() } else { format!("{base}?{others}") };
     Ok((address, replicas))
 }

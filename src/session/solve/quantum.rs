@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{Correction, DeltaFault, SetUp};
+use weir_solver::advanced::{Correction, SetupResult, UpdateError};
 use weir_solver::{CancelToken, Update};
 
 use crate::ids::{SessionId, SystemVersion, UpdateSource};
 use crate::policy::cost_merge::CostAggregation;
-use crate::policy::idempotence::Forgotten;
-use crate::policy::reports::{CostReport, ReportRefusal};
+use crate::policy::idempotency::Watermark;
+use crate::policy::reports::{CostReport, ReportError};
 use crate::policy::scheduling::{Lane, QueueLength};
-use crate::protocol::costs::Reach;
+use crate::protocol::costs::Propagation;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::NodeAddress;
-use crate::session::question::Question;
+use crate::session::query::Query;
 use crate::session::solve::Solve;
 
 /// Work on a solve for about `budget`, or one step if that is longer. The solve travels; nothing of it stays behind.
@@ -25,10 +25,10 @@ pub struct Quantum {
     pub lane: Lane,
     pub budget: Duration,
     /// Edits that wait for the session meanwhile.
-    pub waiting_edits: QueueLength,
-    pub asked_at: Moment,
+    pub pending_edits: QueueLength,
+    pub requested_at: Moment,
     /// Set by the session when it has ended: what was not begun yet need not be.
-    pub unwanted: CancelToken,
+    pub cancel: CancelToken,
 }
 
 /// What a quantum is to do before the solve goes on.
@@ -37,75 +37,75 @@ pub struct QuantumInput {
     /// When it was asked for.
     pub now: Moment,
     /// To be worked into the system first, in this order.
-    pub changes: Vec<SourcedDelta>,
+    pub updates: Vec<SourcedUpdate>,
     /// How reports among them are merged.
     pub aggregation: CostAggregation,
     /// To be answered then.
-    pub questions: Vec<Question>,
+    pub queries: Vec<Query>,
     /// A set-up that is back, to be taken over after the changes.
-    pub set_up: Option<FinishedSetUp>,
+    pub setup: Option<FinishedSetup>,
     /// To be made after that.
     pub correction: Option<Correction>,
-    pub recording: Recording,
+    pub recording: RecordOptions,
 }
 
 /// A change of costs and who sent it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct SourcedDelta {
-    pub delta: Update,
+pub struct SourcedUpdate {
+    pub update: Update,
     /// A report stands in the place of `delta` and `source`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Box<CostReport>>,
     /// Without one nothing tells a repetition from a second change.
     pub source: Option<UpdateSource>,
     #[serde(skip)]
-    pub reach: Reach,
+    pub propagation: Propagation,
 }
 
-impl SourcedDelta {
+impl SourcedUpdate {
     /// One that may travel to the node of its session.
-    pub fn new(delta: Update, source: Option<UpdateSource>) -> Self {
-        Self { delta, report: None, source, reach: Reach::Owner }
+    pub fn new(update: Update, source: Option<UpdateSource>) -> Self {
+        Self { update, report: None, source, propagation: Propagation::ToOwner }
     }
 
     /// The same for a report.
-    pub fn of_report(report: CostReport) -> Self {
+    pub fn from_report(report: CostReport) -> Self {
         Self { report: Some(Box::new(report)), ..Self::new(Update::default(), None) }
     }
 
     /// How many values it names.
     pub fn edits(&self) -> usize {
-        self.delta.len() + self.report.as_ref().map_or(0, |report| report.costs.len())
+        self.update.len() + self.report.as_ref().map_or(0, |report| report.costs.len())
     }
 }
 
 /// What became of one change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum CostVerdict {
+pub enum UpdateVerdict {
     /// It counts from this version on.
     Accepted { system_version: SystemVersion },
     /// It was accepted before, and has counted since this version.
     Duplicate { system_version: SystemVersion },
     /// Nothing of it was applied.
-    Refused(Vec<DeltaFault>),
+    Rejected(Vec<UpdateError>),
     /// Another update of its name has counted since this version. Nothing of it was applied.
-    NameTaken { system_version: SystemVersion },
+    KeyConflict { system_version: SystemVersion },
     /// It is not later than this, up to which the session no longer knows what it has accepted. Nothing of it
     /// was applied.
-    TooOld(Forgotten),
+    TooOld(Watermark),
     /// Its id could not be remembered, so that it might count twice. Nothing of it was applied.
     TooManyIds,
     /// It is a report that does not count, or it edits what agents report. Nothing of it was applied.
-    Report(ReportRefusal),
+    Report(ReportError),
     /// It was passed on to another node, whose answer was lost. It may have counted.
     OutcomeUnknown,
     /// It may not travel, and its session is at this node. Nothing of it was applied.
-    Elsewhere(SessionId, NodeAddress),
+    OwnedElsewhere(SessionId, NodeAddress),
 }
 
 /// What a quantum is to write down so that it can be kept.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Recording {
+pub struct RecordOptions {
     /// The updates that it accepts.
     pub updates: bool,
     /// The system after them.
@@ -114,10 +114,10 @@ pub struct Recording {
 
 /// A set-up on its way home.
 #[derive(Debug)]
-pub struct FinishedSetUp {
+pub struct FinishedSetup {
     /// The job is lost where its worker panicked.
-    pub made: Result<Box<SetUp>, WorkerFailure>,
-    pub took: Duration,
+    pub result: Result<Box<SetupResult>, WorkerFailure>,
+    pub elapsed: Duration,
 }
 
 /// A worker panicked; the solve is lost.

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use weir_solver::advanced::{
-    Accepted, Changes, Corrected, Correction, Drain, MethodSwitch, Outcome, Settlement,
+    ChangedEntries, Correction, CorrectionReport, MethodSwitch, Outcome, Settlement, UpdateStats,
+    WorkStats,
 };
-use weir_solver::{Error, MethodName, PreconditionerName, StatedBound};
+use weir_solver::{Error, ErrorBound, MethodName, PreconditionerName};
 
 use crate::protocol::record::{Checkpoint, UpdateRecord};
-use crate::session::question::{Answer, ProbedState};
-use crate::session::solve::CostVerdict;
+use crate::session::query::{ProbeResult, QueryResult};
+use crate::session::solve::UpdateVerdict;
 
 /// The last state that was announced.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Measured {
+pub(super) struct LastPublished {
     pub iteration: u64,
     pub residual_norm: f64,
 }
@@ -25,7 +26,7 @@ pub enum Report {
         method: MethodName,
         preconditioner: PreconditionerName,
         description: String,
-        took: Duration,
+        elapsed: Duration,
     },
     State(StateReport),
     Switched {
@@ -34,11 +35,11 @@ pub enum Report {
         iteration: u64,
     },
     /// The state that the solve came to was looked at in full.
-    Checked(ProbedState),
+    Verified(ProbeResult),
     /// The solve had gone astray, or its memory was altered, and was brought back.
     Corrected {
         correction: Correction,
-        corrected: Corrected,
+        corrected: CorrectionReport,
         iteration: u64,
     },
     /// Nothing settles the changed system before its next change.
@@ -51,7 +52,7 @@ pub struct StateReport {
     pub iteration: u64,
     /// `‖b − A x‖₂`, true.
     pub residual_norm: f64,
-    pub changes: Changes,
+    pub changes: ChangedEntries,
     /// Mean over the iterations since the last announced state.
     pub iteration_time: Duration,
     /// Operations since the session opened.
@@ -63,8 +64,8 @@ pub struct StateReport {
 /// What was worked in since the last state of a live session, and what is known of this one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LiveReport {
-    pub drain: Drain,
-    pub error_bound: StatedBound,
+    pub drain: WorkStats,
+    pub error_bound: ErrorBound,
     pub is_settled: bool,
     /// The latest version that the state is known to solve.
     pub settlement: Option<Settlement>,
@@ -74,19 +75,19 @@ pub struct LiveReport {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QuantumReport {
     /// What became of the changes that it was given, in their order.
-    pub verdicts: Vec<CostVerdict>,
-    pub accepted: Accepted,
+    pub verdicts: Vec<UpdateVerdict>,
+    pub accepted: UpdateStats,
     /// Those that were accepted, where they were to be written down.
     pub updates: Vec<UpdateRecord>,
     /// The system after them, where that was asked for.
     pub checkpoint: Option<Box<Checkpoint>>,
     /// To the questions that it was given, in their order.
-    pub answers: Vec<Answer>,
+    pub query_results: Vec<QueryResult>,
     pub reports: Vec<Report>,
     /// How the solve ended. One that stays ends with the first state that meets its tolerance, and
     /// goes on.
     pub outcome: Option<Outcome>,
     /// How far the residual kept was off at most, in parts of what it should be.
-    pub gap: f64,
-    pub took: Duration,
+    pub residual_gap: f64,
+    pub elapsed: Duration,
 }

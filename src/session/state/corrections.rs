@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use weir_solver::advanced::{Corrected, Correction, MethodSwitch, SolverExt, StopReason};
+use weir_solver::advanced::{Correction, CorrectionReport, MethodSwitch, SolverExt, StopReason};
 
-use crate::policy::correcting::{Cause, Corrector, Drift, DriftKind};
+use crate::policy::correction::{Cause, Corrector, Drift, DriftKind};
 use crate::policy::residuals::Observation;
-use crate::protocol::frame::{CorrectionCause, CorrectionEffect, CorrectionMade, FrameBody};
+use crate::protocol::frame::{CorrectionApplied, CorrectionCause, CorrectionEffect, FrameBody};
 use crate::runtime::event::Event;
-use crate::session::effect::{Effect, Observed};
-use crate::session::question::ProbedState;
+use crate::session::effect::{Effect, ResidualSamples};
+use crate::session::query::ProbeResult;
 use crate::session::solve::{QuantumReport, Report, Solve};
 use crate::session::state::State;
 
@@ -19,45 +19,45 @@ use crate::session::state::State;
 pub struct Corrections {
     corrector: Corrector,
     /// A drift that nothing was done about yet.
-    found: Option<Drift>,
+    pending: Option<Drift>,
     /// The one that the solve is out to be corrected for.
-    out: Option<Drift>,
+    in_flight: Option<Drift>,
     /// What was seen before says nothing of the method in force.
     is_new_run: bool,
 }
 
 impl Corrections {
     pub fn is_due(&self) -> bool {
-        self.found.is_some()
+        self.pending.is_some()
     }
 
     /// The session's state meets its tolerance.
-    pub fn settled(&mut self) {
-        self.corrector.settled();
+    pub fn on_settled(&mut self) {
+        self.corrector.reset_escalation();
     }
 
     /// Another method, or the same begun anew: what was seen of the residual is of what is no more.
     fn begin_run(&mut self) {
         self.is_new_run = true;
-        self.found.take_if(|found| matches!(found.kind, DriftKind::Trend | DriftKind::Gap));
+        self.pending.take_if(|pending| matches!(pending.kind, DriftKind::Trend | DriftKind::Gap));
     }
 
     /// What is to be done about what was found, with the quantum that begins now.
-    pub fn take(&mut self, solve: &Solve, at: Duration) -> Option<Correction> {
-        let drift = self.found.take()?;
-        let may_be_made = solve.solver().options().auto_correction && !solve.is_retired();
-        let decided = match may_be_made {
-            true => self.corrector.decide(drift, solve.solver().remedies(), at),
+    pub fn take(&mut self, solve: &Solve, now: Duration) -> Option<Correction> {
+        let drift = self.pending.take()?;
+        let is_allowed = solve.solver().options().auto_correction && !solve.is_retired();
+        let correction = match is_allowed {
+            true => self.corrector.decide(drift, solve.solver().available_corrections(), now),
             false => None,
         };
-        self.out = decided.and(Some(drift));
-        decided
+        self.in_flight = correction.and(Some(drift));
+        correction
     }
 }
 
 impl State {
     /// Has what a quantum came to looked at for drift. To be called before its reports are told.
-    pub(super) fn observe(&mut self, report: &QuantumReport, judged_by_trend: bool) {
+    pub(super) fn observe(&mut self, report: &QuantumReport, growth_means_divergence: bool) {
         let is_change =
             |report: &Report| matches!(report, Report::Switched { .. } | Report::Corrected { .. });
         if report.reports.iter().any(is_change) {
@@ -65,73 +65,73 @@ impl State {
         }
         let states: Vec<Observation> = (report.reports.iter())
             .filter_map(|report| match report {
-                Report::State(state) => Some(Observation {
-                    iteration: state.iteration,
-                    residual_norm: state.residual_norm,
+                Report::State(probe) => Some(Observation {
+                    iteration: probe.iteration,
+                    residual_norm: probe.residual_norm,
                 }),
                 Report::Prepared { .. }
                 | Report::Switched { .. }
-                | Report::Checked(_)
+                | Report::Verified(_)
                 | Report::Corrected { .. }
                 | Report::Stuck(_) => None,
             })
             .collect();
-        if states.is_empty() && report.gap == 0.0 {
+        if states.is_empty() && report.residual_gap == 0.0 {
             return;
         }
-        self.effects.push(Effect::Observe(Observed {
+        self.effects.push(Effect::Observe(ResidualSamples {
             states,
-            judged_by_trend,
-            gap: report.gap,
+            growth_means_divergence,
+            residual_gap: report.residual_gap,
             is_new_run: std::mem::take(&mut self.corrections.is_new_run),
         }));
     }
 
     /// Rows that were looked at are not as they should be: whether that is going to be corrected.
-    pub(super) fn note_faults(&mut self, state: &ProbedState) -> bool {
-        let ProbedState { claim, verdict, .. } = state;
+    pub(super) fn record_faults(&mut self, probe: &ProbeResult) -> bool {
+        let ProbeResult { claim, verdict, .. } = probe;
         let faults = verdict.faults;
         if !self.is_running() || faults.first_row.is_none() {
             return false;
         }
-        let part = |rows: usize| rows as f64 / verdict.rows.max(1) as f64;
+        let fraction = |rows: usize| rows as f64 / verdict.rows.max(1) as f64;
         let drift = match faults.corrupted {
             0 => {
                 let excess = verdict.residual_norm_sampled / claim.residual_threshold - 1.0;
-                let severity = excess.max(part(faults.untracked + faults.over_tolerance));
+                let severity = excess.max(fraction(faults.untracked + faults.over_tolerance));
                 // What is no number is the largest drift there is.
                 let severity = if severity.is_nan() { f64::INFINITY } else { severity };
                 Drift { kind: DriftKind::Untracked, severity }
             }
-            altered => Drift { kind: DriftKind::Corrupted, severity: part(altered) },
+            corrupted => Drift { kind: DriftKind::Corrupted, severity: fraction(corrupted) },
         };
-        self.note_drift(drift);
+        self.record_drift(drift);
         true
     }
 
-    fn note_drift(&mut self, drift: Drift) {
+    fn record_drift(&mut self, drift: Drift) {
         let (session, kind, severity) = (self.id, drift.kind, drift.severity);
         self.record(Event::DriftDetected { session, kind, severity });
         // Rows that were altered come first: nothing else helps as long as they are.
         let is_worse =
-            self.corrections.found.is_none_or(|found| found.kind != DriftKind::Corrupted);
+            self.corrections.pending.is_none_or(|pending| pending.kind != DriftKind::Corrupted);
         if is_worse {
-            self.corrections.found = Some(drift);
+            self.corrections.pending = Some(drift);
         }
     }
 
     /// The frame that says what was done, why, and what it came to.
-    pub(super) fn body_of_correction(
+    pub(super) fn correction_frame(
         &mut self,
         action: Correction,
-        corrected: Corrected,
+        corrected: CorrectionReport,
         iteration: u64,
     ) -> FrameBody {
-        let drift = self.corrections.out.take();
+        let drift = self.corrections.in_flight.take();
         let (session, kind) = (self.id, action);
         self.record(Event::Corrected { session, correction: kind });
         let finite = |norm: f64| norm.is_finite().then_some(norm);
-        FrameBody::Correction(Box::new(CorrectionMade {
+        FrameBody::Correction(Box::new(CorrectionApplied {
             iteration,
             cause: CorrectionCause {
                 kind: drift.map_or(Cause::Drift(DriftKind::Gap), |drift| Cause::Drift(drift.kind)),
@@ -142,7 +142,7 @@ impl State {
                 method: corrected.method,
                 preconditioner: corrected.preconditioner,
                 damping: corrected.damping,
-                tracked_residual_norm: finite(corrected.believed_norm),
+                tracked_residual_norm: finite(corrected.tracked_norm),
                 residual_norm: finite(corrected.residual_norm),
                 repaired_rows: corrected.repaired_rows as u64,
             },
@@ -150,7 +150,7 @@ impl State {
     }
 
     /// The same of a method that gave way to another because it stagnated or diverged.
-    pub(super) fn body_of_switch(
+    pub(super) fn switch_correction_frame(
         &self,
         switch: &MethodSwitch,
         iteration: u64,
@@ -164,11 +164,11 @@ impl State {
             | StopReason::Singular { .. }
             | StopReason::Inconsistent { .. }
             | StopReason::PrecisionLimit { .. }
-            | StopReason::Unsuited { .. }
+            | StopReason::Unsuitable { .. }
             | StopReason::OutOfMemoryBudget { .. }
             | StopReason::Corrupted { .. } => return None,
         };
-        Some(FrameBody::Correction(Box::new(CorrectionMade {
+        Some(FrameBody::Correction(Box::new(CorrectionApplied {
             iteration,
             cause: CorrectionCause { kind: cause, severity: None },
             action: Correction::SwitchMethod,
@@ -183,9 +183,9 @@ impl State {
         })))
     }
 
-    pub(super) fn take_drift(&mut self, drift: Drift) {
+    pub(super) fn on_drift(&mut self, drift: Drift) {
         if self.is_running() {
-            self.note_drift(drift);
+            self.record_drift(drift);
             // While the solve is out it goes with the next quantum.
             self.request_quantum();
         }

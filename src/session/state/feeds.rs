@@ -9,7 +9,7 @@ use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::{FrameBody, StreamError};
 use crate::protocol::problem::ProblemKind;
 use crate::session::messages::{ApplyFeed, FeedStep};
-use crate::session::solve::CostVerdict;
+use crate::session::solve::UpdateVerdict;
 use crate::session::state::State;
 
 /// What a session has read of its feeds and not finished with.
@@ -32,48 +32,49 @@ struct Batch {
 }
 
 impl State {
-    pub(super) fn take_feed(&mut self, ApplyFeed { cursor, steps, answer }: ApplyFeed) {
+    pub(super) fn on_feed(&mut self, ApplyFeed { cursor, steps, reply_to }: ApplyFeed) {
         let mut end = self.stream.feeds[cursor].position;
-        let (mut changes, mut positions, mut gaps) = (vec![], vec![], vec![]);
+        let (mut updates, mut positions, mut gaps) = (vec![], vec![], vec![]);
         for FeedStep { previous, position, update } in steps {
             if previous != end || update.is_none() {
                 gaps.push(end);
             }
             if let Some(update) = update {
-                changes.push(update);
+                updates.push(update);
                 positions.push(position);
             }
             end = position;
         }
-        let number = self.log.batches_arrived() + 1;
-        self.take_changes(changes, answer);
-        if self.log.batches_arrived() == number {
+        let number = self.log.batches_received() + 1;
+        self.on_updates(updates, reply_to);
+        if self.log.batches_received() == number {
             self.feed.batch = Some(Batch { number, cursor, end, positions, gaps });
         }
     }
 
     /// Moves a cursor if its batch has its verdicts among these. Gives the cursors to be kept: all, or none.
-    pub(super) fn move_cursor(&mut self, verdicts: &[CostVerdict]) -> Vec<FeedCursor> {
+    pub(super) fn advance_cursor(&mut self, verdicts: &[UpdateVerdict]) -> Vec<FeedCursor> {
         let Some(batch) = &self.feed.batch else { return vec![] };
-        let Some(verdicts) = self.log.verdicts_of(batch.number, verdicts) else { return vec![] };
+        let Some(verdicts) = self.log.batch_verdicts(batch.number, verdicts) else { return vec![] };
         let cursor = &mut self.stream.feeds[batch.cursor];
         cursor.position = batch.end;
         cursor.gaps += batch.gaps.len() as u64;
-        self.feed.errors.extend(batch.gaps.first().map(|after| gap(&cursor.feed, *after)));
+        self.feed.errors.extend(batch.gaps.first().map(|after| gap_frame(&cursor.feed, *after)));
         let decided = batch.positions.iter().zip(verdicts);
-        let mut refused = decided.filter_map(|(at, verdict)| Some((at, reason_of(verdict)?)));
+        let mut rejected =
+            decided.filter_map(|(position, verdict)| Some((position, rejection_reason(verdict)?)));
         // One frame for a batch, because listeners are spared none.
-        if let Some((at, reason)) = refused.next() {
-            let count = 1 + refused.count() as u64;
+        if let Some((position, reason)) = rejected.next() {
+            let count = 1 + rejected.count() as u64;
             cursor.rejected += count;
-            self.feed.errors.push(refusal(&cursor.feed, count, *at, &reason));
+            self.feed.errors.push(rejection_frame(&cursor.feed, count, *position, &reason));
         }
         self.feed.batch = None;
         self.stream.feeds.clone()
     }
 }
 
-fn gap(feed: &FeedName, FeedPosition(after): FeedPosition) -> FrameBody {
+fn gap_frame(feed: &FeedName, FeedPosition(after): FeedPosition) -> FrameBody {
     FrameBody::Error {
         problem: StreamError {
             kind: ProblemKind::FeedGap,
@@ -85,7 +86,7 @@ fn gap(feed: &FeedName, FeedPosition(after): FeedPosition) -> FrameBody {
     }
 }
 
-fn refusal(
+fn rejection_frame(
     feed: &FeedName,
     count: u64,
     FeedPosition(first): FeedPosition,
@@ -103,20 +104,20 @@ fn refusal(
 }
 
 /// Why an update does not count; none if it does.
-fn reason_of(verdict: &CostVerdict) -> Option<String> {
+fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
     Some(match verdict {
-        CostVerdict::Accepted { .. } | CostVerdict::Duplicate { .. } => return None,
-        CostVerdict::Refused(faults) => {
-            faults.first().map_or_else(String::new, ToString::to_string)
+        UpdateVerdict::Accepted { .. } | UpdateVerdict::Duplicate { .. } => return None,
+        UpdateVerdict::Rejected(errors) => {
+            errors.first().map_or_else(String::new, ToString::to_string)
         }
-        CostVerdict::NameTaken { .. } => "another update has counted under its name".to_owned(),
-        CostVerdict::TooOld(_) => "it is too old to tell whether it has counted".to_owned(),
-        CostVerdict::Report(refusal) => {
-            let problem = Receipt::default().report_refusal(refusal.clone());
+        UpdateVerdict::KeyConflict { .. } => "another update has counted under its name".to_owned(),
+        UpdateVerdict::TooOld(_) => "it is too old to tell whether it has counted".to_owned(),
+        UpdateVerdict::Report(error) => {
+            let problem = Receipt::default().report_problem(error.clone());
             problem.errors.into_iter().next().map_or(problem.detail, |first| first.detail)
         }
-        CostVerdict::TooManyIds => "ids come faster than they can be remembered".to_owned(),
-        CostVerdict::OutcomeUnknown | CostVerdict::Elsewhere(..) => {
+        UpdateVerdict::TooManyIds => "ids come faster than they can be remembered".to_owned(),
+        UpdateVerdict::OutcomeUnknown | UpdateVerdict::OwnedElsewhere(..) => {
             "it did not reach the session".to_owned()
         }
     })

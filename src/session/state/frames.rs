@@ -5,7 +5,7 @@ use weir_solver::Error;
 use weir_solver::advanced::Settlement;
 
 use crate::ids::SystemVersion;
-use crate::policy::convergence::Measured;
+use crate::policy::convergence::Measurement;
 use crate::protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, FrameBody, IterationUpdate,
     MethodChanged, Prepared, Restored, StreamError,
@@ -15,59 +15,59 @@ use crate::protocol::warning::Warning;
 use crate::runtime::event::Event;
 use crate::session;
 use crate::session::solve::{Report, StateReport};
-use crate::session::state::summary::{milliseconds, solution_of};
+use crate::session::state::summary::{milliseconds, to_solution};
 use crate::session::state::{CONSECUTIVE_STATES, State};
 
 impl State {
     /// The first solution of a live session; from now on listeners follow it by its changes.
-    pub(super) fn announce_solved(&mut self) {
-        let Some(state) = self.present_state() else { return };
-        self.convergence.is_news(state.system_version);
-        self.announce(vec![
+    pub(super) fn publish_solved(&mut self) {
+        let Some(state) = self.current_state() else { return };
+        self.convergence.should_signal(state.system_version);
+        self.publish(vec![
             FrameBody::ConvergenceSignal(ConvergenceSignal {
                 criteria: ConvergenceCriteria {
                     residual_threshold: self.summary.residual_threshold,
                     consecutive_iterations: CONSECUTIVE_STATES,
-                    swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
+                    swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
                 },
                 current_state: ConvergenceState {
                     residual_norm: state.residual_norm,
                     iterations_below_threshold: self.progress.states_below_threshold,
-                    swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
+                    swarm_consensus: self.certification.as_ref().map(|it| it.agreement()),
                 },
                 converged: true,
                 settled_version: Some(state.system_version),
                 skipped: 0,
             }),
-            FrameBody::Solution(solution_of(&state)),
+            FrameBody::Solution(to_solution(&state)),
         ]);
     }
 
     /// The signal that a live session's state solves a version of its system, the present one or one
     /// before: once for each version, and never for one before that which was signalled last.
-    pub(super) fn signal_of(&mut self, report: &Report) -> Option<FrameBody> {
+    pub(super) fn convergence_signal(&mut self, report: &Report) -> Option<FrameBody> {
         let Report::State(StateReport { live: Some(live), .. }) = report else {
             return None;
         };
         let Settlement { version, residual_norm, residual_threshold } = live.settlement?;
         let version = SystemVersion(version);
-        if !self.convergence.is_news(version) {
+        if !self.convergence.should_signal(version) {
             return None;
         }
         if live.is_settled {
-            self.stuck = None;
+            self.stuck_reason = None;
         }
         Some(FrameBody::ConvergenceSignal(ConvergenceSignal {
             criteria: ConvergenceCriteria {
                 residual_threshold,
                 consecutive_iterations: CONSECUTIVE_STATES,
-                swarm_agreement: self.certifying.as_ref().map(|it| it.required()),
+                swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
             },
             current_state: ConvergenceState {
                 residual_norm,
                 // The state itself is one more.
                 iterations_below_threshold: self.progress.states_below_threshold + 1,
-                swarm_consensus: self.certifying.as_ref().map(|it| it.reached()),
+                swarm_consensus: self.certification.as_ref().map(|it| it.agreement()),
             },
             converged: true,
             settled_version: Some(version),
@@ -75,21 +75,23 @@ impl State {
         }))
     }
 
-    pub(super) fn body_of(&mut self, report: Report) -> Option<FrameBody> {
+    pub(super) fn report_frame(&mut self, report: Report) -> Option<FrameBody> {
         Some(match report {
-            Report::Prepared { method, preconditioner, description, took } => {
+            Report::Prepared { method, preconditioner, description, elapsed } => {
                 let event =
-                    Event::Prepared { session: self.id, description: description.clone(), took };
+                    Event::Prepared { session: self.id, description: description.clone(), elapsed };
                 self.record(event);
                 FrameBody::Prepared(Prepared {
                     method,
                     preconditioner,
                     description,
-                    preparation_time_ms: milliseconds(took),
+                    preparation_time_ms: milliseconds(elapsed),
                     memory_usage_mb: self.memory_usage_mb(),
                 })
             }
-            Report::State(state) => FrameBody::IterationUpdate(Box::new(self.update_of(state))),
+            Report::State(state) => {
+                FrameBody::IterationUpdate(Box::new(self.iteration_update(state)))
+            }
             Report::Switched { switch, preconditioner, iteration } => {
                 let (from, to) = (switch.from, switch.to);
                 let event = Event::MethodSwitched { session: self.id, from, to };
@@ -103,33 +105,33 @@ impl State {
                     residual_norm: self.convergence.residual_norm(),
                 })
             }
-            Report::Checked(state) => self.body_of_check(state),
+            Report::Verified(state) => self.verification_frame(state),
             Report::Corrected { correction, corrected, iteration } => {
-                self.body_of_correction(correction, corrected, iteration)
+                self.correction_frame(correction, corrected, iteration)
             }
-            Report::Stuck(stop) => return self.tell_stuck(&stop),
+            Report::Stuck(error) => return self.stuck_frame(&error),
         })
     }
 
     /// Tells once why the present system is not solved; the next change may mend it.
-    pub(super) fn tell_stuck(&mut self, error: &Error) -> Option<FrameBody> {
+    pub(super) fn stuck_frame(&mut self, error: &Error) -> Option<FrameBody> {
         let detail = error.to_string();
-        if self.stuck.as_ref() == Some(&detail) {
+        if self.stuck_reason.as_ref() == Some(&detail) {
             return None;
         }
-        self.stuck = Some(detail.clone());
+        self.stuck_reason = Some(detail.clone());
         Some(FrameBody::Error {
             problem: StreamError {
-                kind: ProblemKind::of_solver(error),
+                kind: ProblemKind::from_solver_error(error),
                 detail,
                 hint: error.hint().map(str::to_owned),
             },
         })
     }
 
-    pub(super) fn update_of(&mut self, state: StateReport) -> IterationUpdate {
+    pub(super) fn iteration_update(&mut self, state: StateReport) -> IterationUpdate {
         let settlement = state.live.as_ref().and_then(|live| live.settlement);
-        let observed = self.convergence.observe(Measured {
+        let observed = self.convergence.observe(Measurement {
             iteration: state.iteration,
             residual_norm: state.residual_norm,
             settled: settlement.map(|settlement| SystemVersion(settlement.version)),
@@ -138,33 +140,34 @@ impl State {
         self.progress.states_below_threshold = observed.states_below_threshold;
         let is_settled = match &state.live {
             Some(live) => {
-                self.checks.count_state();
+                self.verification.count_state();
                 live.is_settled
             }
             None => state.residual_norm <= self.summary.residual_threshold,
         };
         if is_settled {
-            self.corrections.settled();
+            self.corrections.on_settled();
         }
-        let verification = self.checks.last(is_settled);
-        let update = self.summary.update(state, observed.rate, self.memory_usage_mb());
-        let swarm_consensus = self.certifying.as_mut().map(|it| it.tell());
+        let verification = self.verification.last(is_settled);
+        let update = self.summary.iteration_update(state, observed.rate, self.memory_usage_mb());
+        let swarm_consensus = self.certification.as_mut().map(|it| it.publish());
         IterationUpdate { verification, swarm_consensus, ..update }
     }
 
     /// Says that the session goes on, and ends it if nobody does who used to listen.
-    pub(super) fn announce_restored(&mut self, restored: &session::messages::Restored) {
-        let (durable_version, life) = (restored.durable_version, restored.life);
-        self.record(Event::SessionRestored { session: self.id, durable_version, life });
-        let said = Restored { durable_version, epoch: life };
-        self.announce(vec![FrameBody::Restored(said)]);
+    pub(super) fn publish_restored(&mut self, restored: &session::messages::RestoredState) {
+        let (durable_version, epoch) = (restored.durable_version, restored.epoch);
+        self.record(Event::SessionRestored { session: self.id, durable_version, epoch });
+        let body = Restored { durable_version, epoch };
+        self.publish(vec![FrameBody::Restored(body)]);
         if self.is_attached {
-            self.linger_for(self.limits.restart_linger.max(self.limits.linger));
+            self.start_linger(self.limits.restart_linger.max(self.limits.linger));
         }
     }
 
-    pub(super) fn announce_opening(&mut self, warnings: Vec<Warning>) {
-        let opened = self.summary.opened(self.stream.time_budget, self.memory_usage_mb(), warnings);
-        self.announce(vec![FrameBody::SessionOpened(Box::new(opened))]);
+    pub(super) fn publish_opened(&mut self, warnings: Vec<Warning>) {
+        let opened =
+            self.summary.session_opened(self.stream.time_budget, self.memory_usage_mb(), warnings);
+        self.publish(vec![FrameBody::SessionOpened(Box::new(opened))]);
     }
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Changes, SolverExt};
+use weir_solver::advanced::{ChangedEntries, SolverExt};
 use weir_solver::{MethodName, PreconditionerName, Solver};
 
 use crate::ids::SystemVersion;
 use crate::protocol::frame::{
-    EngineUpdate, IterationUpdate, LiveUpdate, Performance, SessionOpened, SettledVersion,
-    Solution, XPartial,
+    IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
+    StrategyStats, XPartial,
 };
 use crate::protocol::warning::Warning;
 use crate::session::messages::SolutionState;
@@ -32,7 +32,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub fn of(solver: &Solver) -> Self {
+    pub fn new(solver: &Solver) -> Self {
         Self {
             analysis: Arc::new(solver.analysis().expect("a new solver is not live").clone()),
             unknowns: solver.order(),
@@ -49,7 +49,7 @@ impl Summary {
     }
 
     /// Takes over what changes of the system have made of it.
-    pub fn follow(&mut self, solve: &Solve) {
+    pub fn refresh(&mut self, solve: &Solve) {
         self.method = solve.solver().selection().method;
         self.preconditioner = solve.solver().selection().preconditioner;
         self.rhs_norm = solve.solver().rhs_norm();
@@ -65,7 +65,7 @@ impl Summary {
     }
 
     /// What the first frame says.
-    pub fn opened(
+    pub fn session_opened(
         &self,
         time_budget: Option<Duration>,
         memory_usage_mb: f64,
@@ -88,16 +88,16 @@ impl Summary {
     }
 
     /// What an iteration update says of a state; `rate` as it was observed.
-    pub fn update(
+    pub fn iteration_update(
         &self,
         state: StateReport,
         convergence_rate: Option<f64>,
         memory_usage_mb: f64,
     ) -> IterationUpdate {
-        let Changes { indices, values, before } = state.changes;
+        let ChangedEntries { indices, values, previous } = state.changes;
         IterationUpdate {
             iteration: state.iteration,
-            x_partial: XPartial { indices, values, before },
+            x_partial: XPartial { indices, values, previous },
             residual_norm: state.residual_norm,
             relative_residual: self.relative(state.residual_norm),
             convergence_rate,
@@ -115,18 +115,18 @@ impl Summary {
     }
 }
 
-fn live_update(live: LiveReport) -> LiveUpdate {
+fn live_update(live: LiveReport) -> LiveStatus {
     let LiveReport { drain, error_bound, is_settled, settlement } = live;
-    LiveUpdate {
+    LiveStatus {
         converged: is_settled,
         settled: settlement.map(|settlement| SettledVersion {
             version: SystemVersion(settlement.version),
             residual_norm: settlement.residual_norm,
         }),
-        strategy: drain.engine.map(|name| EngineUpdate {
+        strategy: drain.strategy.map(|name| StrategyStats {
             name,
             predicted_ms: milliseconds(drain.predicted),
-            elapsed_ms: milliseconds(drain.took),
+            elapsed_ms: milliseconds(drain.elapsed),
             touched_entries: drain.touched_entries,
         }),
         error_bound,
@@ -134,7 +134,7 @@ fn live_update(live: LiveReport) -> LiveUpdate {
 }
 
 /// A state as a frame carries it; shares `x`.
-pub fn solution_of(state: &SolutionState) -> Solution {
+pub fn to_solution(state: &SolutionState) -> Solution {
     Solution {
         iteration: state.iteration,
         residual_norm: state.residual_norm,

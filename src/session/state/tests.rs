@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use rand::{RngExt, SeedableRng};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{LinearSystem, Rows, SetUpJob};
+use weir_solver::advanced::{LinearSystem, Rows, SetupJob};
 use weir_solver::{Change, Options, Update, gallery};
 
 use super::*;
@@ -12,48 +12,48 @@ use crate::policy::scheduling::{QuantumBudget, QueueLength};
 use crate::protocol::record::UpdateRecord;
 use crate::runtime::clock::Clock;
 use crate::runtime::environment::tests::environment;
-use crate::runtime::storage::KeptSession;
-use crate::session::effect::CostsAnswer;
-use crate::session::messages::{Kept, SessionEnded};
-use crate::session::opening::PreparedSession;
-use crate::session::restoring::{self, Ready};
-use crate::session::solve::{CostVerdict, FinishedSetUp};
+use crate::runtime::storage::StoredSession;
+use crate::session::effect::UpdateReply;
+use crate::session::messages::{SessionEnded, StoreWrite};
+use crate::session::prepared::PreparedSession;
+use crate::session::restore::{self, RestoredSession};
+use crate::session::solve::{FinishedSetup, UpdateVerdict};
 
 /// What the node of these sessions leaves to their solvers.
-const SOLVER_BYTES_MAX: u64 = 1 << 30;
+const MAX_SOLVER_BYTES: u64 = 1 << 30;
 
 /// A live session with a store, without a runtime. Its quanta are run one after the other, its set-ups are held back.
-struct Session {
+struct TestSession {
     state: State,
     now: Moment,
-    set_ups: VecDeque<Box<SetUpJob>>,
+    setups: VecDeque<Box<SetupJob>>,
     ended: Option<SessionEnded>,
-    grew: Vec<u64>,
-    kept: Option<KeptSession>,
-    loses_solves: bool,
+    memory_reports: Vec<u64>,
+    stored: Option<StoredSession>,
+    worker_panics: bool,
 }
 
 fn id() -> SessionId {
     SessionId::from_random_bits(1)
 }
 
-impl Session {
-    fn of(system: LinearSystem, loses_solves: bool) -> Self {
-        let (analysis, options) = (Analysis::of(&system), Options::default());
+impl TestSession {
+    fn with_system(system: LinearSystem, worker_panics: bool) -> Self {
+        let (analysis, options) = (Analysis::new(&system), Options::default());
         let stream = StreamOptions { live: true, ..StreamOptions::default() };
-        let mut prepared = PreparedSession::of(system, analysis, None, options, stream).unwrap();
-        let checkpoint = Box::new(Checkpoint::of(&mut prepared.solver));
-        Self::open(prepared, checkpoint, None, loses_solves)
+        let mut prepared = PreparedSession::new(system, analysis, None, options, stream).unwrap();
+        let checkpoint = Box::new(Checkpoint::from_solver(&mut prepared.solver));
+        Self::open(prepared, checkpoint, None, worker_panics)
     }
 
     fn open(
         prepared: PreparedSession,
         checkpoint: Box<Checkpoint>,
-        restored: Option<Box<Restored>>,
-        loses_solves: bool,
+        restored: Option<Box<RestoredState>>,
+        worker_panics: bool,
     ) -> Self {
         let PreparedSession { solver, stream, warnings } = prepared;
-        let (session, listener, checkpoint) = (id(), None, Some(checkpoint));
+        let (session, subscriber, checkpoint) = (id(), None, Some(checkpoint));
         let tenant = Tenant::default();
         let seed = SessionSeed {
             session,
@@ -61,71 +61,74 @@ impl Session {
             solver,
             stream,
             warnings,
-            listener,
+            subscriber,
             restored,
             checkpoint,
-            solver_bytes_max: SOLVER_BYTES_MAX,
+            max_solver_bytes: MAX_SOLVER_BYTES,
         };
-        let circumstances = Circumstances {
+        let context = SessionContext {
             validators: None,
             now: Moment::default(),
             wall: Timestamp::default(),
             config: &NodeConfig::for_cores(1),
             durability: Some(Durability::Sync),
-            at_work: AtWork::default(),
-            draws: ChaCha8Rng::seed_from_u64(1),
+            store_activity: StoreActivity::default(),
+            rng: ChaCha8Rng::seed_from_u64(1),
         };
         let mut session = Self {
-            state: State::new(seed, circumstances),
+            state: State::new(seed, context),
             now: Moment::default(),
-            set_ups: VecDeque::new(),
+            setups: VecDeque::new(),
             ended: None,
-            grew: vec![],
-            kept: None,
-            loses_solves,
+            memory_reports: vec![],
+            stored: None,
+            worker_panics,
         };
-        session.tell([Input::Started]);
+        session.dispatch([Input::Started]);
         session
     }
 
     /// The process has ended, and another one has taken up what the store has.
     fn restart(self) -> Self {
-        let mut kept = self.kept.expect("it is kept");
-        kept.life += 1;
-        let ready = restoring::restore(id(), &kept, Timestamp::default()).unwrap();
-        let Ready { prepared, restored, checkpoint } = ready;
-        Self::open(prepared, checkpoint, Some(restored), self.loses_solves)
+        let mut stored = self.stored.expect("it is kept");
+        stored.epoch += 1;
+        let restored_session = restore::restore(id(), &stored, Timestamp::default()).unwrap();
+        let RestoredSession { prepared, restored, checkpoint } = restored_session;
+        Self::open(prepared, checkpoint, Some(restored), self.worker_panics)
     }
 
     /// It rests, leaves for the store and comes back.
-    fn park(mut self) -> Self {
+    fn evict(mut self) -> Self {
         while !self.is_solved() {
-            self.set_up(false);
+            self.finish_setup(false);
         }
-        while !self.set_ups.is_empty() {
-            self.set_up(false);
+        while !self.setups.is_empty() {
+            self.finish_setup(false);
         }
         self.now = self.now.after(Duration::from_secs(11));
-        self.tell([Input::Elapsed(Alarm::Idleness), Input::Park]);
-        assert!(self.ended.as_ref().is_some_and(|ended| ended.parked.is_some()), "it has not left");
+        self.dispatch([Input::TimerFired(Timer::IdleCheck), Input::Evict]);
+        assert!(
+            self.ended.as_ref().is_some_and(|ended| ended.evicted.is_some()),
+            "it has not left"
+        );
         self.restart()
     }
 
-    fn tell(&mut self, inputs: impl IntoIterator<Item = Input>) {
+    fn dispatch(&mut self, inputs: impl IntoIterator<Item = Input>) {
         let mut inputs = VecDeque::from_iter(inputs);
         while let Some(input) = inputs.pop_front() {
-            for effect in self.state.on(input, self.now) {
+            for effect in self.state.handle(input, self.now) {
                 match effect {
-                    Effect::Run(quantum) => inputs.push_back(self.run(*quantum)),
-                    Effect::MakeSetUp(job, _) => self.set_ups.push_back(job),
+                    Effect::RunQuantum(quantum) => inputs.push_back(self.run(*quantum)),
+                    Effect::RunSetup(job, _) => self.setups.push_back(job),
                     Effect::Ended(ended) => self.ended = Some(ended),
-                    Effect::Grew(bytes) => self.grew.push(bytes),
-                    Effect::AnswerCosts(sender, answer) => drop(sender.send(answer)),
-                    Effect::Keep { ticket, what } => {
-                        self.keep(what);
-                        inputs.push_back(Input::KeepDone { ticket, kept: Ok(()) });
+                    Effect::MemoryChanged(bytes) => self.memory_reports.push(bytes),
+                    Effect::ReplyToUpdates(reply_to, reply) => drop(reply_to.send(reply)),
+                    Effect::Persist { ticket, record: write } => {
+                        self.persist(write);
+                        inputs.push_back(Input::PersistDone { ticket, result: Ok(()) });
                     }
-                    Effect::Then(input) => inputs.push_front(*input),
+                    Effect::Enqueue(input) => inputs.push_front(*input),
                     _ => {}
                 }
             }
@@ -133,59 +136,59 @@ impl Session {
     }
 
     fn run(&self, quantum: Quantum) -> Input {
-        if self.loses_solves {
+        if self.worker_panics {
             return Input::QuantumDone(Err(WorkerFailure { message: "lost".to_owned() }));
         }
-        let Quantum { mut solve, input, lane, budget, unwanted, .. } = quantum;
+        let Quantum { mut solve, input, lane, budget, cancel, .. } = quantum;
         let (queue, edits) = (QueueLength::default(), QueueLength::default());
-        let budget = QuantumBudget { fair: budget, queue, edits, lane };
+        let budget = QuantumBudget { fair_share: budget, queue, edits, lane };
         let mut stopwatch = environment(Clock::system()).stopwatch();
-        let report = solve.run(input, &budget, &mut stopwatch, &unwanted);
+        let report = solve.run(input, &budget, &mut stopwatch, &cancel);
         Input::QuantumDone(Ok((solve, report)))
     }
 
-    fn keep(&mut self, what: Kept) {
-        match (what, &mut self.kept) {
-            (Kept::Session(record), kept) => {
-                let life = durability::life_of(record.checkpoint.version.0);
-                let (session, updates) = (record.to_bytes(), vec![]);
-                *kept = Some(KeptSession { life, session, updates, is_cut_short: false });
+    fn persist(&mut self, write: StoreWrite) {
+        match (write, &mut self.stored) {
+            (StoreWrite::Checkpoint(record), stored) => {
+                let epoch = durability::epoch_of(record.checkpoint.version.0);
+                let (checkpoint, updates) = (record.to_bytes(), vec![]);
+                *stored = Some(StoredSession { epoch, checkpoint, updates, is_truncated: false });
             }
-            (Kept::Updates(updates, _), Some(kept)) => {
-                kept.updates.push(UpdateRecord::to_bytes(id(), &updates));
+            (StoreWrite::Updates(updates, _), Some(stored)) => {
+                stored.updates.push(UpdateRecord::to_bytes(id(), &updates));
             }
-            (Kept::Updates(..) | Kept::Closing(_), _) => {}
+            (StoreWrite::Updates(..) | StoreWrite::Close(_), _) => {}
         }
     }
 
     /// Makes the set-up that is out, or loses it.
-    fn set_up(&mut self, is_lost: bool) {
-        let job = self.set_ups.pop_front().expect("a set-up is out");
-        let made = match is_lost {
+    fn finish_setup(&mut self, is_lost: bool) {
+        let job = self.setups.pop_front().expect("a set-up is out");
+        let result = match is_lost {
             true => Err(WorkerFailure { message: "lost".to_owned() }),
             false => Ok(Box::new(job.run())),
         };
-        let took = Duration::from_millis(3);
-        self.tell([Input::SetUpDone(Some(FinishedSetUp { made, took }))]);
+        let elapsed = Duration::from_millis(3);
+        self.dispatch([Input::SetupDone(Some(FinishedSetup { result, elapsed }))]);
     }
 
     /// Sends these batches before the first of them is back.
-    fn change(&mut self, batches: &[Vec<SourcedDelta>]) -> Vec<CostsAnswer> {
-        let (inputs, answers): (Vec<_>, Vec<_>) = batches
+    fn apply(&mut self, batches: &[Vec<SourcedUpdate>]) -> Vec<UpdateReply> {
+        let (inputs, replies): (Vec<_>, Vec<_>) = batches
             .iter()
-            .map(|changes| {
-                let (sender, answer) = oneshot::channel();
-                (Input::Changes { changes: changes.clone(), sender }, answer)
+            .map(|updates| {
+                let (reply_to, reply) = oneshot::channel();
+                (Input::Updates { updates: updates.clone(), reply_to }, reply)
             })
             .unzip();
-        self.tell(inputs);
-        answers.into_iter().map(|mut answer| answer.try_recv().expect("an answer")).collect()
+        self.dispatch(inputs);
+        replies.into_iter().map(|mut reply| reply.try_recv().expect("an answer")).collect()
     }
 
     fn add_to(&mut self, row: usize) {
-        let answers = self.change(&[vec![cost(row)]]);
-        let verdicts = &answers[0].as_ref().unwrap().verdicts;
-        assert!(matches!(verdicts[..], [CostVerdict::Accepted { .. }]), "{verdicts:?}");
+        let replies = self.apply(&[vec![cost_update(row)]]);
+        let verdicts = &replies[0].as_ref().unwrap().verdicts;
+        assert!(matches!(verdicts[..], [UpdateVerdict::Accepted { .. }]), "{verdicts:?}");
     }
 
     fn version(&self) -> u64 {
@@ -198,21 +201,21 @@ impl Session {
 
     /// All entries of `A` that are not 0, and `b`, to the bit.
     fn system(&mut self) -> (BTreeMap<(usize, u32), u64>, Vec<u64>) {
-        let solve = self.state.life.solve_mut().expect("it rests");
+        let solve = self.state.lifecycle.solve_mut().expect("it rests");
         let Checkpoint { matrix, rhs, .. } = solve.checkpoint();
-        let rows = Rows::of(&matrix);
+        let rows = Rows::from_matrix(&matrix);
         let entries = (0..rhs.len())
             .flat_map(|row| rows.entries(row).map(move |(col, value)| ((row, col), value)));
         let entries = entries.filter(|(_, value)| *value != 0.0);
-        let entries = entries.map(|(place, value)| (place, value.to_bits())).collect();
+        let entries = entries.map(|(position, value)| (position, value.to_bits())).collect();
         (entries, rhs.into_iter().map(f64::to_bits).collect())
     }
 }
 
-fn cost(row: usize) -> SourcedDelta {
-    let mut delta = Update::default();
-    delta.edit_rhs(row, Change::Add(1.0), None);
-    SourcedDelta::new(delta, None)
+fn cost_update(row: usize) -> SourcedUpdate {
+    let mut update = Update::default();
+    update.edit_rhs(row, Change::Add(1.0), None);
+    SourcedUpdate::new(update, None)
 }
 
 fn grid(side: usize) -> LinearSystem {
@@ -220,30 +223,30 @@ fn grid(side: usize) -> LinearSystem {
 }
 
 #[test]
-fn a_session_whose_solve_was_lost_holds_no_memory() {
-    let session = Session::of(grid(4), true);
+fn worker_panic_releases_session_memory() {
+    let session = TestSession::with_system(grid(4), true);
     let ended = session.ended.as_ref().expect("it has ended");
     assert_eq!((ended.memory_bytes, ended.is_released), (0, true));
     assert_eq!(session.state.status().end_reason, Some(EndReason::InternalError));
 }
 
 #[test]
-fn changes_whose_sender_has_left_before_their_turn_are_passed_over() {
-    let mut session = Session::of(grid(30), false);
-    let (sender, _) = oneshot::channel();
-    session.tell([Input::Changes { changes: vec![cost(0)], sender }]);
+fn updates_from_disconnected_sender_are_skipped() {
+    let mut session = TestSession::with_system(grid(30), false);
+    let (reply_to, _) = oneshot::channel();
+    session.dispatch([Input::Updates { updates: vec![cost_update(0)], reply_to }]);
     session.add_to(1);
     assert_eq!(session.version(), 1);
 }
 
 #[test]
-fn changes_are_worked_in_while_a_set_up_is_out_and_after_it_was_lost() {
-    let mut session = Session::of(grid(30), false);
-    assert_eq!(session.set_ups.len(), 1, "a witness is searched in the background");
+fn updates_apply_during_and_after_failed_background_setup() {
+    let mut session = TestSession::with_system(grid(30), false);
+    assert_eq!(session.setups.len(), 1, "a witness is searched in the background");
     for row in 0..6 {
         session.add_to(row);
         if row == 2 {
-            session.set_up(true);
+            session.finish_setup(true);
         }
     }
     assert_eq!((session.version(), session.state.status().end_reason), (6, None));
@@ -251,92 +254,93 @@ fn changes_are_worked_in_while_a_set_up_is_out_and_after_it_was_lost() {
 }
 
 #[test]
-fn changes_are_accepted_while_the_first_solve_is_being_set_up() {
-    let mut session = Session::of(grid(70), false);
-    assert_eq!(session.set_ups.len(), 1, "the first set-up is made in the background");
+fn updates_are_accepted_during_cold_solve_setup() {
+    let mut session = TestSession::with_system(grid(70), false);
+    assert_eq!(session.setups.len(), 1, "the first set-up is made in the background");
     (0..3).for_each(|row| session.add_to(row));
     assert_eq!(session.version(), 3);
     assert!(!session.is_solved());
     while !session.is_solved() {
-        session.set_up(false);
+        session.finish_setup(false);
     }
 }
 
 #[test]
-fn a_first_solve_goes_on_when_its_set_up_is_home_or_lost() {
+fn cold_solve_continues_after_setup_completes_or_fails() {
     for is_lost in [false, true] {
-        let mut session = Session::of(grid(70), false);
-        session.set_up(is_lost);
+        let mut session = TestSession::with_system(grid(70), false);
+        session.finish_setup(is_lost);
         while !session.is_solved() {
-            session.set_up(false);
+            session.finish_setup(false);
         }
     }
 }
 
 #[test]
-fn a_session_that_ends_holds_the_memory_of_its_set_up_until_that_is_home() {
-    let mut session = Session::of(grid(30), false);
-    let (stopper, _stopped) = oneshot::channel();
-    session.tell([Input::Stop { reason: EndReason::Deleted, stopper }]);
+fn ended_session_accounts_for_setup_memory_until_it_completes() {
+    let mut session = TestSession::with_system(grid(30), false);
+    let (reply_to, _stopped) = oneshot::channel();
+    session.dispatch([Input::Stop { reason: EndReason::Deleted, reply_to }]);
     let ended = session.ended.take().expect("it has ended");
     assert!(ended.memory_bytes > 12 * 900 && !ended.is_released, "{ended:?}");
-    session.grew.clear();
-    session.set_up(false);
-    assert_eq!(session.grew, [0]);
+    session.memory_reports.clear();
+    session.finish_setup(false);
+    assert_eq!(session.memory_reports, [0]);
 }
 
 const UNKNOWNS: usize = 12;
 
 /// Sets and adds to costs, sets, adds and deletes entries; some of it expects what may not be there, or comes again.
-fn drawn_changes(draws: &mut ChaCha8Rng) -> Vec<SourcedDelta> {
-    let change = |draws: &mut ChaCha8Rng| {
-        let mut delta = Update::default();
-        for _ in 0..draws.random_range(0..4) {
-            let (row, value) = (draws.random_range(0..UNKNOWNS), draws.random_range(-0.1..0.1));
-            let expected = draws.random_bool(0.1).then(|| f64::from(draws.random_range(0..2)));
-            match draws.random_range(0..4) {
-                0 => delta.edit_rhs(row, Change::Add(value), expected),
-                1 => delta.edit_rhs(row, Change::Set(value), expected),
+fn random_updates(rng: &mut ChaCha8Rng) -> Vec<SourcedUpdate> {
+    let random_update = |rng: &mut ChaCha8Rng| {
+        let mut update = Update::default();
+        for _ in 0..rng.random_range(0..4) {
+            let (row, value) = (rng.random_range(0..UNKNOWNS), rng.random_range(-0.1..0.1));
+            let expected = rng.random_bool(0.1).then(|| f64::from(rng.random_range(0..2)));
+            match rng.random_range(0..4) {
+                0 => update.edit_rhs(row, Change::Add(value), expected),
+                1 => update.edit_rhs(row, Change::Set(value), expected),
                 kind => {
-                    let col = draws.random_range(0..UNKNOWNS);
+                    let col = rng.random_range(0..UNKNOWNS);
                     let value = if row == col { 6.0 + value } else { value };
                     let value = if kind == 2 && row != col { 0.0 } else { value };
-                    delta.edit_entry(row, col, Change::Set(value), expected);
+                    update.edit_entry(row, col, Change::Set(value), expected);
                 }
             }
         }
-        let key = UpdateKey::Sequence(draws.random_range(0..60));
+        let key = UpdateKey::Sequence(rng.random_range(0..60));
         let source = UpdateSource { node: "a".to_owned(), key, sent_at: None };
-        SourcedDelta::new(delta, draws.random_bool(0.7).then_some(source))
+        SourcedUpdate::new(update, rng.random_bool(0.7).then_some(source))
     };
-    (0..draws.random_range(1..4)).map(|_| change(draws)).collect()
+    (0..rng.random_range(1..4)).map(|_| random_update(rng)).collect()
 }
 
 #[test]
-fn sessions_that_are_given_the_same_log_hold_the_same_system_to_the_bit() {
+fn same_update_log_gives_bitwise_identical_system() {
     for seed in 0..40 {
-        let mut draws = ChaCha8Rng::seed_from_u64(seed);
-        let log: Vec<_> = (0..60).map(|_| drawn_changes(&mut draws)).collect();
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let log: Vec<_> = (0..60).map(|_| random_updates(&mut rng)).collect();
         let system = || gallery::diagonally_dominant(UNKNOWNS, 50, seed).unwrap();
-        let (mut one, mut other) = (Session::of(system(), false), Session::of(system(), false));
+        let (mut one, mut other) =
+            (TestSession::with_system(system(), false), TestSession::with_system(system(), false));
         let mut rest = &log[..];
         while !rest.is_empty() {
-            let (next, later) = rest.split_at(draws.random_range(1..=rest.len().min(9)));
+            let (next, later) = rest.split_at(rng.random_range(1..=rest.len().min(9)));
             rest = later;
             // One after the other, and all that are there at once.
             let each: Vec<_> =
-                next.iter().flat_map(|changes| one.change(std::slice::from_ref(changes))).collect();
-            let all = other.change(next);
-            let kinds = |answers: Vec<CostsAnswer>| {
-                let verdicts = answers.into_iter().flat_map(|answer| answer.unwrap().verdicts);
+                next.iter().flat_map(|updates| one.apply(std::slice::from_ref(updates))).collect();
+            let all = other.apply(next);
+            let kinds = |replies: Vec<UpdateReply>| {
+                let verdicts = replies.into_iter().flat_map(|reply| reply.unwrap().verdicts);
                 let kinds = verdicts.map(|verdict| std::mem::discriminant(&verdict));
                 kinds.collect::<Vec<_>>()
             };
             assert_eq!(kinds(each), kinds(all), "seed {seed}");
             assert_eq!(one.system(), other.system(), "seed {seed}");
-            other = match draws.random_range(0..4) {
+            other = match rng.random_range(0..4) {
                 0 => other.restart(),
-                1 => other.park(),
+                1 => other.evict(),
                 _ => other,
             };
             assert_eq!(one.system(), other.system(), "seed {seed}, after it was kept");
@@ -346,10 +350,12 @@ fn sessions_that_are_given_the_same_log_hold_the_same_system_to_the_bit() {
 }
 
 #[test]
-fn the_memory_that_one_node_had_left_does_not_bind_the_next() {
-    let kept = Session::of(gallery::poisson_2d(3, 0).unwrap(), false).kept.unwrap();
-    let Ready { prepared, .. } = restoring::restore(id(), &kept, Timestamp::default()).unwrap();
-    let asked = Options::default().max_memory_bytes;
-    assert!(asked > SOLVER_BYTES_MAX);
-    assert_eq!(prepared.solver.options().max_memory_bytes, asked);
+fn node_memory_limit_is_not_persisted() {
+    let stored =
+        TestSession::with_system(gallery::poisson_2d(3, 0).unwrap(), false).stored.unwrap();
+    let RestoredSession { prepared, .. } =
+        restore::restore(id(), &stored, Timestamp::default()).unwrap();
+    let requested = Options::default().max_memory_bytes;
+    assert!(requested > MAX_SOLVER_BYTES);
+    assert_eq!(prepared.solver.options().max_memory_bytes, requested);
 }

@@ -14,7 +14,7 @@ use crate::runtime::clock::{Clock, Sleep};
 use crate::runtime::moment::Moment;
 
 /// What may be written and not yet read, in each direction. It is little, so that small worlds fill it.
-const UNREAD_BYTES_MAX: usize = 16 << 10;
+const MAX_UNREAD_BYTES: usize = 16 << 10;
 
 /// A slow reader takes so many bytes, and then pauses for so long.
 const SLOW_READ_BYTES: usize = 64;
@@ -25,7 +25,7 @@ pub struct Connection {
     nodes: [NodeId; 2],
     /// What each of the nodes has sent.
     pipes: [Pipe; 2],
-    breaks_at: Option<Moment>,
+    reset_at: Option<Moment>,
     open_ends: u8,
 }
 
@@ -35,28 +35,28 @@ struct Pipe {
     packets: VecDeque<(Moment, Vec<u8>)>,
     unread_bytes: usize,
     /// What is written from now on is lost.
-    is_mute: bool,
+    drops_writes: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
 /// One end of a connection.
 #[derive(Debug)]
-pub struct End {
+pub struct Socket {
     network: Network,
     connection: u64,
     /// Its index in the connection's nodes.
     side: usize,
-    reads_from: Moment,
-    read_alarm: Alarm,
-    write_alarm: Alarm,
+    next_read_at: Moment,
+    read_timer: Timer,
+    write_timer: Timer,
 }
 
 /// Wakes a task at a moment.
 #[derive(Debug, Default)]
-struct Alarm(Option<Pin<Box<Sleep>>>);
+struct Timer(Option<Pin<Box<Sleep>>>);
 
-impl Alarm {
+impl Timer {
     fn set(&mut self, clock: &Clock, at: Option<Moment>, context: &mut Context<'_>) {
         self.0 = at.map(|at| Box::pin(clock.sleep(at.since(clock.now()))));
         if let Some(sleep) = &mut self.0 {
@@ -67,18 +67,18 @@ impl Alarm {
 
 impl Connection {
     /// If it joins these two, it loses what `node` sends from now on, and breaks `at` that moment.
-    pub fn doom(&mut self, node: NodeId, peer: NodeId, at: Moment) {
+    pub fn schedule_reset(&mut self, node: NodeId, peer: NodeId, at: Moment) {
         let sides = [[node, peer], [peer, node]];
         let Some(side) = sides.iter().position(|nodes| *nodes == self.nodes) else { return };
-        self.pipes[side].is_mute = true;
-        self.breaks_at = Some(self.breaks_at.map_or(at, |before| before.min(at)));
+        self.pipes[side].drops_writes = true;
+        self.reset_at = Some(self.reset_at.map_or(at, |previous| previous.min(at)));
         for pipe in &mut self.pipes {
             pipe.reader.take().into_iter().chain(pipe.writer.take()).for_each(Waker::wake);
         }
     }
 
-    fn check(&self, now: Moment) -> io::Result<()> {
-        match self.breaks_at.is_some_and(|at| at <= now) {
+    fn check_open(&self, now: Moment) -> io::Result<()> {
+        match self.reset_at.is_some_and(|at| at <= now) {
             true => Err(ErrorKind::ConnectionReset.into()),
             false => Ok(()),
         }
@@ -87,9 +87,9 @@ impl Connection {
 
 impl Pipe {
     /// Reads of the first packet.
-    fn read(&mut self, buffer: &mut ReadBuf<'_>, bytes_max: usize) {
+    fn read(&mut self, buffer: &mut ReadBuf<'_>, max_bytes: usize) {
         let Some((_, packet)) = self.packets.front_mut() else { return };
-        let length = packet.len().min(buffer.remaining()).min(bytes_max);
+        let length = packet.len().min(buffer.remaining()).min(max_bytes);
         buffer.put_slice(packet.drain(..length).as_slice());
         if length > 0 && packet.is_empty() {
             self.packets.pop_front();
@@ -99,21 +99,21 @@ impl Pipe {
     }
 }
 
-impl End {
+impl Socket {
     /// Connects two nodes.
     pub fn pair(network: &Network, nodes: [NodeId; 2]) -> [Self; 2] {
         let mut state = network.state();
-        state.connections_made += 1;
-        let (connection, pipes) = (state.connections_made, Default::default());
-        let made = Connection { nodes, pipes, breaks_at: None, open_ends: 2 };
-        state.connections.insert(connection, made);
+        state.connection_count += 1;
+        let (connection, pipes) = (state.connection_count, Default::default());
+        let entry = Connection { nodes, pipes, reset_at: None, open_ends: 2 };
+        state.connections.insert(connection, entry);
         [0, 1].map(|side| Self {
             network: network.clone(),
             connection,
             side,
-            reads_from: Moment::default(),
-            read_alarm: Alarm::default(),
-            write_alarm: Alarm::default(),
+            next_read_at: Moment::default(),
+            read_timer: Timer::default(),
+            write_timer: Timer::default(),
         })
     }
 
@@ -123,9 +123,9 @@ impl End {
 
     fn send(&self, state: &mut State, packet: &[u8]) {
         let (nodes, now) = (self.connection(state).nodes, self.network.clock.now());
-        let arrival = state.arrival(nodes[self.side], nodes[1 - self.side], now);
+        let arrival = state.arrival_time(nodes[self.side], nodes[1 - self.side], now);
         let pipe = &mut self.connection(state).pipes[self.side];
-        if !pipe.is_mute {
+        if !pipe.drops_writes {
             pipe.unread_bytes += packet.len();
             pipe.packets.push_back((arrival, packet.to_vec()));
             pipe.reader.take().into_iter().for_each(Waker::wake);
@@ -133,54 +133,54 @@ impl End {
     }
 }
 
-impl AsyncRead for End {
+impl AsyncRead for Socket {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let end = self.get_mut();
-        let (mut state, now) = (end.network.state(), end.network.clock.now());
-        let node = end.connection(&mut state).nodes[end.side];
+        let socket = self.get_mut();
+        let (mut state, now) = (socket.network.state(), socket.network.clock.now());
+        let node = socket.connection(&mut state).nodes[socket.side];
         let is_slow = state.slow_readers.get(&node).is_some_and(|until| now < *until);
-        let connection = end.connection(&mut state);
-        connection.check(now)?;
-        let pipe = &mut connection.pipes[1 - end.side];
-        let due = pipe.packets.front().map(|(arrival, _)| end.reads_from.max(*arrival));
+        let connection = socket.connection(&mut state);
+        connection.check_open(now)?;
+        let pipe = &mut connection.pipes[1 - socket.side];
+        let due = pipe.packets.front().map(|(arrival, _)| socket.next_read_at.max(*arrival));
         if due.is_none_or(|due| now < due) {
             pipe.reader = Some(context.waker().clone());
-            let next = due.into_iter().chain(connection.breaks_at).min();
-            end.read_alarm.set(&end.network.clock, next, context);
+            let next = due.into_iter().chain(connection.reset_at).min();
+            socket.read_timer.set(&socket.network.clock, next, context);
             return Poll::Pending;
         }
         if is_slow {
-            end.reads_from = now.after(SLOW_READ_PAUSE);
+            socket.next_read_at = now.after(SLOW_READ_PAUSE);
         }
         pipe.read(buffer, if is_slow { SLOW_READ_BYTES } else { usize::MAX });
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for End {
+impl AsyncWrite for Socket {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let end = self.get_mut();
-        let mut state = end.network.state();
-        let connection = end.connection(&mut state);
-        connection.check(end.network.clock.now())?;
-        let pipe = &mut connection.pipes[end.side];
-        let room = UNREAD_BYTES_MAX - pipe.unread_bytes;
-        if room == 0 {
+        let socket = self.get_mut();
+        let mut state = socket.network.state();
+        let connection = socket.connection(&mut state);
+        connection.check_open(socket.network.clock.now())?;
+        let pipe = &mut connection.pipes[socket.side];
+        let capacity = MAX_UNREAD_BYTES - pipe.unread_bytes;
+        if capacity == 0 {
             pipe.writer = Some(context.waker().clone());
-            end.write_alarm.set(&end.network.clock, connection.breaks_at, context);
+            socket.write_timer.set(&socket.network.clock, connection.reset_at, context);
             return Poll::Pending;
         }
-        let length = bytes.len().min(room);
+        let length = bytes.len().min(capacity);
         if length > 0 {
-            end.send(&mut state, &bytes[..length]);
+            socket.send(&mut state, &bytes[..length]);
         }
         Poll::Ready(Ok(length))
     }
@@ -195,7 +195,7 @@ impl AsyncWrite for End {
     }
 }
 
-impl Drop for End {
+impl Drop for Socket {
     fn drop(&mut self) {
         let mut state = self.network.state();
         self.send(&mut state, &[]);

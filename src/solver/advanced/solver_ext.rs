@@ -2,42 +2,42 @@
 
 use std::time::Duration;
 
-use crate::advanced::change_tracker::{ChangeTracker, Changes};
+use crate::advanced::change_tracker::{ChangeTracker, ChangedEntries};
 use crate::analysis::Analysis;
 use crate::cold::Selection;
-use crate::entries::{InquiryOptions, Patience};
+use crate::entries::{Deadline, EntryOptions};
 use crate::error::Error;
-use crate::live::engine::{LiveInquiry, SetUp};
-use crate::live::report::{LiveStop, Settlement};
-use crate::live::solve::{Accepted, Drain, Next, StepReport};
+use crate::live::report::{Settlement, StrategyError};
+use crate::live::solve::{NextStep, StepReport, UpdateStats, WorkStats};
+use crate::live::state::{LiveEntrySolver, SetupResult};
 use crate::phase::{Mode, Phase};
 use crate::solver::Solver;
 use crate::sparse::kernel;
 use crate::sparse::system::{CsrMatrix, LinearSystem};
 use crate::types::accuracy::Accuracy;
-use crate::types::correction::{Corrected, Correction, Remedies};
+use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
 use crate::types::memory_fault::MemoryFault;
 use crate::types::options::Options;
 use crate::types::outcome::{Outcome, StopReason, Work};
-use crate::types::probe::Probed;
+use crate::types::probe::RowProbe;
 use crate::types::timer::Timer;
 
 /// Evaluates the same expression for the engine of either phase.
 macro_rules! either {
-    (mut $solver:ident, $engine:ident => $value:expr) => {
+    (mut $solver:ident, $phase:ident => $value:expr) => {
         match $solver.phases.get_mut() {
-            Phase::Cold($engine) => $value,
+            Phase::Cold($phase) => $value,
             Phase::Live(live) => {
-                let $engine = live.engine_mut();
+                let $phase = live.state_mut();
                 $value
             }
         }
     };
-    ($solver:ident, $engine:ident => $value:expr) => {
+    ($solver:ident, $phase:ident => $value:expr) => {
         match $solver.phases.get() {
-            Phase::Cold($engine) => $value,
+            Phase::Cold($phase) => $value,
             Phase::Live(live) => {
-                let $engine = live.engine();
+                let $phase = live.state();
                 $value
             }
         }
@@ -48,14 +48,14 @@ macro_rules! either {
 ///
 /// A solver begins with a cold solve and becomes *live* with its first update or with [`go_live`](Self::go_live).
 /// [`Solver::step`] is a loop over [`next`](Self::next), [`advance`](Self::advance) and
-/// [`take_over`](Self::take_over). A server runs that loop itself, to report progress and to run setups on other
+/// [`install_setup`](Self::install_setup). A server runs that loop itself, to report progress and to run setups on other
 /// threads.
 pub trait SolverExt: Sized {
     /// Creates a solver for a system that the caller has already analyzed.
     ///
     /// # Errors
     /// As [`Solver::with_initial_guess`].
-    fn open(
+    fn with_analysis(
         system: LinearSystem,
         analysis: Analysis,
         initial_guess: Option<Vec<f64>>,
@@ -67,10 +67,10 @@ pub trait SolverExt: Sized {
     fn mode(&self) -> Mode;
 
     /// Counts versions from `version` instead of 0. Call it before the first step or update.
-    fn begin_at(&mut self, version: u64);
+    fn set_initial_version(&mut self, version: u64);
 
     /// Lowers the memory that factors may take. Call it before the first step.
-    fn limit_memory(&mut self, bytes_max: u64);
+    fn limit_memory(&mut self, max_bytes: u64);
 
     /// Returns the initial guess if the solver discarded it for zero. Later calls return `None`.
     fn take_replaced_guess(&mut self) -> Option<Vec<f64>>;
@@ -79,8 +79,8 @@ pub trait SolverExt: Sized {
     fn into_parts(self) -> (CsrMatrix, Vec<f64>);
 
     /// Returns the predicted next piece of work, or `None` if there is none before the next update or the next
-    /// [`take_over`](Self::take_over).
-    fn next(&self) -> Option<Next>;
+    /// [`install_setup`](Self::install_setup).
+    fn next(&self) -> Option<NextStep>;
 
     /// Refreshes [`next`](Self::next). Call it after a batch of updates or after measuring the residual.
     fn replan(&mut self);
@@ -93,10 +93,10 @@ pub trait SolverExt: Sized {
     ///
     /// # Panics
     /// May panic if `setup` is not the result of the outstanding job.
-    fn take_over(
+    fn install_setup(
         &mut self,
-        set_up: Result<SetUp, &str>,
-        took: Duration,
+        setup: Result<SetupResult, &str>,
+        elapsed: Duration,
         timer: &mut dyn Timer,
     ) -> StepReport;
 
@@ -117,14 +117,14 @@ pub trait SolverExt: Sized {
     fn should_defer(&self, edits: usize) -> bool;
 
     /// Frees everything that only further work needs. The solver can still be read, but must not be stepped.
-    fn retire(&mut self);
+    fn release_workspace(&mut self);
 
     /// Returns why the current system was not solved, once the solver has given up on it. For the hint of a cold solve
     /// it tries other methods, for up to about 10 ms.
     fn error(&self) -> Option<Error>;
 
     /// Returns the error, with its hint, for a [`StepReport::Stuck`].
-    fn error_of(&self, stop: &LiveStop) -> Error;
+    fn error_for(&self, stop: &StrategyError) -> Error;
 
     /// Returns the accuracy of `x`, or `None` while a cold solve is running.
     fn accuracy(&mut self) -> Option<Accuracy>;
@@ -136,16 +136,16 @@ pub trait SolverExt: Sized {
     fn take_run_ended(&mut self) -> bool;
 
     /// Returns the counts of the updates since the last call.
-    fn take_accepted(&mut self) -> Accepted;
+    fn take_update_stats(&mut self) -> UpdateStats;
 
     /// Returns the work of a live solver since the last call.
-    fn take_drain(&mut self) -> Drain;
+    fn take_work_stats(&mut self) -> WorkStats;
 
     /// Returns the entries of `x` that changed most since `tracker` last saw it. O(n).
-    fn take_changes(&mut self, tracker: &mut ChangeTracker) -> Changes;
+    fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries;
 
     /// Returns the predicted work of [`Solver::residual_norm`] and [`Solver::error_bound`].
-    fn measure_work(&self) -> Work;
+    fn publish_work(&self) -> Work;
 
     /// Returns the analysis of `A`, until the solver is live.
     fn analysis(&self) -> Option<&Analysis>;
@@ -178,64 +178,64 @@ pub trait SolverExt: Sized {
     ///
     /// # Errors
     /// As [`go_live`](Self::go_live).
-    fn inquire<'a>(
+    fn entry_solver<'a>(
         &'a mut self,
-        options: InquiryOptions,
-        patience: Patience<'a>,
-    ) -> Result<LiveInquiry<'a>, Error>;
+        options: EntryOptions,
+        deadline: Deadline<'a>,
+    ) -> Result<LiveEntrySolver<'a>, Error>;
 
     /// Returns the predicted work of an inquiry into this many entries.
-    fn inquiry_work(&self, entries: usize) -> Work;
+    fn entry_query_work(&self, entries: usize) -> Work;
 
     /// Returns a function that recomputes the residual of one row from the stored system, independently of any cached
     /// value. The function panics for a row that is out of range.
-    fn probe(&mut self) -> Box<dyn Fn(usize) -> Probed + '_>;
+    fn probe(&mut self) -> Box<dyn Fn(usize) -> RowProbe + '_>;
 
     /// Returns the largest relative gap between the tracked and the measured residual since the last call.
     fn take_gap(&mut self) -> f64;
 
     /// Returns whether a growing residual norm means that the current method diverges.
-    fn is_judged_by_trend(&self) -> bool;
+    fn growth_means_divergence(&self) -> bool;
 
     /// Returns which corrections would have an effect.
-    fn remedies(&self) -> Remedies;
+    fn available_corrections(&self) -> AvailableCorrections;
 
     /// Applies a correction for drift. Returns `None` if a cold solve has already finished.
     ///
     /// # Errors
     /// [`StopReason::Corrupted`] if the stored system was altered and cannot be repaired.
-    fn correct(&mut self, correction: Correction) -> Result<Option<Corrected>, StopReason>;
+    fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason>;
 
     /// Replaces the outcome of a cold solve whose verification failed, and returns the new one.
     fn revoke(&mut self, reason: StopReason) -> Outcome;
 
     /// Injects a memory fault, for simulation.
-    fn suffer(&mut self, fault: MemoryFault);
+    fn inject_fault(&mut self, fault: MemoryFault);
 }
 
 // Hidden, so that the page of `Solver` lists only the everyday API.
 #[doc(hidden)]
 impl SolverExt for Solver {
-    fn open(
+    fn with_analysis(
         system: LinearSystem,
         analysis: Analysis,
         initial_guess: Option<Vec<f64>>,
         options: Options,
         mode: Mode,
     ) -> Result<Self, Error> {
-        Self::analyzed(system, analysis, initial_guess, options, mode)
+        Self::from_analysis(system, analysis, initial_guess, options, mode)
     }
 
     fn mode(&self) -> Mode {
         self.phases.mode
     }
 
-    fn begin_at(&mut self, version: u64) {
-        self.phases.first_version = version;
+    fn set_initial_version(&mut self, version: u64) {
+        self.phases.initial_version = version;
     }
 
-    fn limit_memory(&mut self, bytes_max: u64) {
-        either!(mut self, engine => engine.limit_memory(bytes_max));
+    fn limit_memory(&mut self, max_bytes: u64) {
+        either!(mut self, engine => engine.limit_memory(max_bytes));
     }
 
     fn take_replaced_guess(&mut self) -> Option<Vec<f64>> {
@@ -246,11 +246,11 @@ impl SolverExt for Solver {
     fn into_parts(self) -> (CsrMatrix, Vec<f64>) {
         match self.phases.into_phase() {
             Phase::Cold(cold) => cold.into_system().into_parts(),
-            Phase::Live(live) => live.engine().live().to_system().into_parts(),
+            Phase::Live(live) => live.state().system().to_system().into_parts(),
         }
     }
 
-    fn next(&self) -> Option<Next> {
+    fn next(&self) -> Option<NextStep> {
         self.phases.next()
     }
 
@@ -262,18 +262,18 @@ impl SolverExt for Solver {
         self.phases.advance(timer)
     }
 
-    fn take_over(
+    fn install_setup(
         &mut self,
-        set_up: Result<SetUp, &str>,
-        took: Duration,
+        setup: Result<SetupResult, &str>,
+        elapsed: Duration,
         timer: &mut dyn Timer,
     ) -> StepReport {
-        self.phases.take_over(set_up, took, timer)
+        self.phases.install_setup(setup, elapsed, timer)
     }
 
     fn is_detaching(&self) -> bool {
-        self.phases.detaches()
-            || matches!(self.phases.get(), Phase::Cold(cold) if cold.waits_for_set_up())
+        self.phases.will_detach()
+            || matches!(self.phases.get(), Phase::Cold(cold) if cold.is_awaiting_setup())
     }
 
     fn go_live(&mut self) -> Result<(), Error> {
@@ -288,10 +288,10 @@ impl SolverExt for Solver {
         matches!(self.phases.get(), Phase::Live(live) if live.should_defer(edits))
     }
 
-    fn retire(&mut self) {
+    fn release_workspace(&mut self) {
         match self.phases.get_mut() {
-            Phase::Cold(cold) => cold.retire(),
-            Phase::Live(live) => live.retire(),
+            Phase::Cold(cold) => cold.release_workspace(),
+            Phase::Live(live) => live.release_workspace(),
         }
     }
 
@@ -299,8 +299,8 @@ impl SolverExt for Solver {
         self.phases.error()
     }
 
-    fn error_of(&self, stop: &LiveStop) -> Error {
-        Error::of_live_stop(stop, self.options().method)
+    fn error_for(&self, stop: &StrategyError) -> Error {
+        Error::from_strategy_error(stop, self.options().method)
     }
 
     fn accuracy(&mut self) -> Option<Accuracy> {
@@ -309,7 +309,7 @@ impl SolverExt for Solver {
 
     fn settlement(&self) -> Option<Settlement> {
         let Phase::Live(live) = self.phases.get() else { return None };
-        live.engine().settlement()
+        live.state().settlement()
     }
 
     fn take_run_ended(&mut self) -> bool {
@@ -317,25 +317,25 @@ impl SolverExt for Solver {
         live.take_run_ended()
     }
 
-    fn take_accepted(&mut self) -> Accepted {
-        let Phase::Live(live) = self.phases.get_mut() else { return Accepted::default() };
-        live.take_accepted()
+    fn take_update_stats(&mut self) -> UpdateStats {
+        let Phase::Live(live) = self.phases.get_mut() else { return UpdateStats::default() };
+        live.take_update_stats()
     }
 
-    fn take_drain(&mut self) -> Drain {
-        let Phase::Live(live) = self.phases.get_mut() else { return Drain::default() };
-        live.take_drain()
+    fn take_work_stats(&mut self) -> WorkStats {
+        let Phase::Live(live) = self.phases.get_mut() else { return WorkStats::default() };
+        live.take_work_stats()
     }
 
-    fn take_changes(&mut self, tracker: &mut ChangeTracker) -> Changes {
+    fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries {
         match self.phases.get_mut() {
             Phase::Cold(cold) => tracker.take(cold.solution().iter().copied()),
-            Phase::Live(live) => tracker.take(live.engine().solution()),
+            Phase::Live(live) => tracker.take(live.state().solution()),
         }
     }
 
-    fn measure_work(&self) -> Work {
-        either!(self, engine => engine.announce_work())
+    fn publish_work(&self) -> Work {
+        either!(self, engine => engine.publish_work())
     }
 
     fn analysis(&self) -> Option<&Analysis> {
@@ -354,7 +354,7 @@ impl SolverExt for Solver {
     fn nonzeros(&self) -> usize {
         match self.phases.get() {
             Phase::Cold(cold) => cold.system().nonzeros(),
-            Phase::Live(live) => live.engine().nonzeros(),
+            Phase::Live(live) => live.state().nonzeros(),
         }
     }
 
@@ -369,7 +369,7 @@ impl SolverExt for Solver {
     fn x_max(&mut self) -> f64 {
         match self.phases.get_mut() {
             Phase::Cold(cold) => kernel::max_abs(cold.solution()),
-            Phase::Live(live) => live.engine().x_max(),
+            Phase::Live(live) => live.state().x_max(),
         }
     }
 
@@ -379,34 +379,34 @@ impl SolverExt for Solver {
 
     fn next_step_bytes(&self) -> u64 {
         match self.phases.get() {
-            Phase::Cold(cold) if self.phases.detaches() => {
+            Phase::Cold(cold) if self.phases.will_detach() => {
                 cold.next_step_bytes() + cold.snapshot_bytes()
             }
             Phase::Cold(cold) => cold.next_step_bytes(),
-            Phase::Live(live) => live.engine().next_step_bytes(),
+            Phase::Live(live) => live.state().next_step_bytes(),
         }
     }
 
-    fn inquire<'a>(
+    fn entry_solver<'a>(
         &'a mut self,
-        options: InquiryOptions,
-        patience: Patience<'a>,
-    ) -> Result<LiveInquiry<'a>, Error> {
-        Ok(self.phases.go_live()?.engine_mut().inquire(options, patience))
+        options: EntryOptions,
+        deadline: Deadline<'a>,
+    ) -> Result<LiveEntrySolver<'a>, Error> {
+        Ok(self.phases.go_live()?.state_mut().entry_solver(options, deadline))
     }
 
-    fn inquiry_work(&self, entries: usize) -> Work {
+    fn entry_query_work(&self, entries: usize) -> Work {
         match self.phases.get() {
             // The handover dominates.
             Phase::Cold(_) => Work { nonzeros: 4 * self.nonzeros() as u64, flops: 0 },
-            Phase::Live(live) => live.engine().inquiry_work(entries),
+            Phase::Live(live) => live.state().entry_query_work(entries),
         }
     }
 
-    fn probe(&mut self) -> Box<dyn Fn(usize) -> Probed + '_> {
+    fn probe(&mut self) -> Box<dyn Fn(usize) -> RowProbe + '_> {
         match self.phases.get_mut() {
             Phase::Cold(cold) => Box::new(cold.probe()),
-            Phase::Live(live) => Box::new(|row| live.engine().live().probe(row)),
+            Phase::Live(live) => Box::new(|row| live.state().system().probe(row)),
         }
     }
 
@@ -414,21 +414,21 @@ impl SolverExt for Solver {
         either!(mut self, engine => engine.take_gap())
     }
 
-    fn is_judged_by_trend(&self) -> bool {
+    fn growth_means_divergence(&self) -> bool {
         // The residual of a live system grows with every update.
-        matches!(self.phases.get(), Phase::Cold(cold) if cold.is_judged_by_trend())
+        matches!(self.phases.get(), Phase::Cold(cold) if cold.growth_means_divergence())
     }
 
-    fn remedies(&self) -> Remedies {
+    fn available_corrections(&self) -> AvailableCorrections {
         either!(self, engine => engine.remedies())
     }
 
-    fn correct(&mut self, correction: Correction) -> Result<Option<Corrected>, StopReason> {
+    fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason> {
         match self.phases.get_mut() {
             Phase::Cold(cold) if cold.outcome().is_some() => Ok(None),
             Phase::Cold(cold) => {
-                let corrected = cold.correct(correction);
-                corrected.map(Some).inspect_err(|reason| drop(cold.revoke(reason.clone())))
+                let report = cold.correct(correction);
+                report.map(Some).inspect_err(|reason| drop(cold.revoke(reason.clone())))
             }
             Phase::Live(live) => live.correct(correction).map(Some),
         }
@@ -441,7 +441,7 @@ impl SolverExt for Solver {
         }
     }
 
-    fn suffer(&mut self, fault: MemoryFault) {
-        either!(mut self, engine => engine.suffer(fault));
+    fn inject_fault(&mut self, fault: MemoryFault) {
+        either!(mut self, engine => engine.inject_fault(fault));
     }
 }

@@ -1,7 +1,7 @@
 //! Is a symmetric `A` positive definite? Proven, refuted by evidence, or left open: only a
 //! factorisation would decide the rest.
 
-use super::pass::Findings;
+use super::stats::MatrixStats;
 use super::{Entry, HMatrixProof, SYMMETRY_ROUNDING, Symmetry};
 use crate::sparse::system::Rows;
 
@@ -32,36 +32,36 @@ pub enum Definiteness {
 }
 
 impl Definiteness {
-    pub(crate) fn of(
+    pub(crate) fn classify(
         rows: Rows<'_>,
         symmetry: &Symmetry,
-        found: &Findings,
+        stats: &MatrixStats,
         h_matrix: Option<HMatrixProof>,
     ) -> Self {
-        if !symmetry.up_to_rounding() {
+        if !symmetry.holds_up_to_rounding() {
             return Self::NotSymmetric;
         }
-        let n = found.diagonals.len();
+        let n = stats.diagonals.len();
         let proven = symmetry.values && h_matrix.is_some();
-        let all_negative = found.diagonal.negatives == n;
-        if proven && found.diagonal.smallest > 0.0 {
+        let all_negative = stats.diagonal.negatives == n;
+        if proven && stats.diagonal.smallest > 0.0 {
             return Self::Positive;
         }
         if proven && all_negative {
             return Self::Negative;
         }
-        let refuting =
-            found.diagonal.first_zero.into_iter().chain(found.diagonal.first_negative).min();
-        if let Some(row) = refuting
+        let nonpositive_row =
+            stats.diagonal.first_zero.into_iter().chain(stats.diagonal.first_negative).min();
+        if let Some(row) = nonpositive_row
             && !all_negative
         {
-            return Self::RefutedByDiagonal { row, value: found.diagonals[row] };
+            return Self::RefutedByDiagonal { row, value: stats.diagonals[row] };
         }
-        indefinite_minor(rows, &found.diagonals).unwrap_or(Self::Unknown)
+        indefinite_minor(rows, &stats.diagonals).unwrap_or(Self::Unknown)
     }
 
     /// Neither `A` nor `−A` is positive definite.
-    pub fn refuted(&self) -> bool {
+    pub fn is_refuted(&self) -> bool {
         match self {
             Self::RefutedByDiagonal { .. } | Self::RefutedByMinor { .. } => true,
             Self::NotSymmetric | Self::Positive | Self::Negative | Self::Unknown => false,

@@ -56,7 +56,7 @@ pub struct Violation {
 
 /// Dominance of one line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RowStanding {
+pub(crate) enum LineDominance {
     Strict,
     /// Up to rounding.
     Equal,
@@ -73,13 +73,13 @@ pub(crate) struct LineSum {
 }
 
 impl LineSum {
-    pub fn of(line: u32, indices: &[u32], values: &[f64]) -> Self {
+    pub fn new(line: u32, indices: &[u32], values: &[f64]) -> Self {
         let (mut diagonal, mut sum) = (0.0, 0.0);
         for (&index, &value) in indices.iter().zip(values) {
             diagonal = if index == line { value } else { diagonal };
-            add_beside(&mut sum, index == line, value);
+            add_off_diagonal(&mut sum, index == line, value);
         }
-        Self::of_parts(diagonal, sum, indices.len())
+        Self::from_parts(diagonal, sum, indices.len())
     }
 
     /// From a sum of `entries` stored ones that was taken elsewhere.
@@ -87,7 +87,7 @@ impl LineSum {
     /// A sum of k numbers in any order is off by at most `(k − 1) u Σ |a_ij|` to first order (Higham 2002,
     /// §4.2), with `u` half of [`f64::EPSILON`]. Four times that leaves room for our own sum, for a sender
     /// who scaled the entries afterwards, and for entries that were themselves sums.
-    pub fn of_parts(diagonal: f64, sum: f64, entries: usize) -> Self {
+    pub fn from_parts(diagonal: f64, sum: f64, entries: usize) -> Self {
         // Scaled before they are added: their sum may overflow where neither does.
         let unit = (entries as f64 + 2.0) * f64::EPSILON;
         let rounding = unit * f64::abs(diagonal) + unit * sum;
@@ -99,12 +99,12 @@ impl LineSum {
         (self.diagonal.abs() - self.off_diagonal).max(-f64::MAX)
     }
 
-    pub fn standing(&self) -> RowStanding {
+    pub fn dominance(&self) -> LineDominance {
         match self.gap() {
-            _ if self.off_diagonal.is_infinite() => RowStanding::Violated,
-            gap if gap.abs() <= self.rounding => RowStanding::Equal,
-            gap if gap > 0.0 => RowStanding::Strict,
-            _ => RowStanding::Violated,
+            _ if self.off_diagonal.is_infinite() => LineDominance::Violated,
+            gap if gap.abs() <= self.rounding => LineDominance::Equal,
+            gap if gap > 0.0 => LineDominance::Strict,
+            _ => LineDominance::Violated,
         }
     }
 }
@@ -112,14 +112,14 @@ impl LineSum {
 /// Adds `|value|` to what stands beside a diagonal, unless it is the diagonal. Without a branch: in most
 /// systems nobody can predict where the diagonal comes.
 #[inline(always)]
-pub(crate) fn add_beside(sum: &mut f64, is_diagonal: bool, value: f64) {
-    let kept = u64::from(is_diagonal).wrapping_sub(1);
-    *sum += f64::from_bits(value.abs().to_bits() & kept);
+pub(crate) fn add_off_diagonal(sum: &mut f64, is_diagonal: bool, value: f64) {
+    let mask = u64::from(is_diagonal).wrapping_sub(1);
+    *sum += f64::from_bits(value.abs().to_bits() & mask);
 }
 
 /// What a pass counts about lines; merged in order.
 #[derive(Debug, Clone)]
-pub(crate) struct Tally {
+pub(crate) struct DominanceCounts {
     min_gap: f64,
     min_gap_line: usize,
     min_relative_gap: f64,
@@ -130,7 +130,7 @@ pub(crate) struct Tally {
     first_violation: Option<Violation>,
 }
 
-impl Default for Tally {
+impl Default for DominanceCounts {
     fn default() -> Self {
         Self {
             min_gap: f64::INFINITY,
@@ -145,11 +145,11 @@ impl Default for Tally {
     }
 }
 
-impl Tally {
-    pub fn count(&mut self, line: usize, sum: &LineSum, standing: RowStanding) {
-        let gap = match standing {
-            RowStanding::Strict | RowStanding::Violated => sum.gap(),
-            RowStanding::Equal => 0.0,
+impl DominanceCounts {
+    pub fn record(&mut self, line: usize, sum: &LineSum, dominance: LineDominance) {
+        let gap = match dominance {
+            LineDominance::Strict | LineDominance::Violated => sum.gap(),
+            LineDominance::Equal => 0.0,
         };
         self.lines += 1;
         if gap < self.min_gap {
@@ -158,10 +158,10 @@ impl Tally {
         let scale = sum.diagonal.abs().max(sum.off_diagonal);
         let relative = if scale > 0.0 { (gap / scale).clamp(-1.0, 1.0) } else { 0.0 };
         self.min_relative_gap = self.min_relative_gap.min(relative);
-        match standing {
-            RowStanding::Strict => self.strict += 1,
-            RowStanding::Equal => self.rounded += usize::from(sum.gap() != 0.0),
-            RowStanding::Violated => {
+        match dominance {
+            LineDominance::Strict => self.strict += 1,
+            LineDominance::Equal => self.rounded += usize::from(sum.gap() != 0.0),
+            LineDominance::Violated => {
                 self.violated += 1;
                 self.first_violation.get_or_insert_with(|| Violation {
                     line,
@@ -185,9 +185,9 @@ impl Tally {
     }
 
     /// `reach` is asked only where the sums do not decide.
-    pub fn finish(&self, reach: impl FnOnce() -> Reach) -> Dominance {
+    pub fn finish(&self, connectivity: impl FnOnce() -> Connectivity) -> Dominance {
         Dominance {
-            kind: self.kind(reach),
+            kind: self.kind(connectivity),
             min_gap: self.min_gap,
             min_gap_line: self.min_gap_line,
             min_relative_gap: self.min_relative_gap,
@@ -198,7 +198,7 @@ impl Tally {
         }
     }
 
-    fn kind(&self, reach: impl FnOnce() -> Reach) -> DominanceKind {
+    fn kind(&self, connectivity: impl FnOnce() -> Connectivity) -> DominanceKind {
         if self.violated > 0 {
             return DominanceKind::None;
         }
@@ -208,53 +208,53 @@ impl Tally {
         if self.strict == 0 {
             return DominanceKind::Weak;
         }
-        match reach() {
-            Reach::StronglyConnected => DominanceKind::Irreducible,
-            Reach::AllLeadToStrict => DominanceKind::WeaklyChained,
-            Reach::SomeLeadNowhere => DominanceKind::Weak,
+        match connectivity() {
+            Connectivity::StronglyConnected => DominanceKind::Irreducible,
+            Connectivity::AllReachStrict => DominanceKind::WeaklyChained,
+            Connectivity::NotAllReachStrict => DominanceKind::Weak,
         }
     }
 }
 
 /// Where the nonzeros of weakly dominant lines lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum Connectivity {
     StronglyConnected,
-    AllLeadToStrict,
-    SomeLeadNowhere,
+    AllReachStrict,
+    NotAllReachStrict,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn standing_of(values: &[f64]) -> RowStanding {
+    fn classify(values: &[f64]) -> LineDominance {
         let indices: Vec<u32> = (0..values.len() as u32).collect();
-        LineSum::of(0, &indices, values).standing()
+        LineSum::new(0, &indices, values).dominance()
     }
 
     #[test]
-    fn a_gap_that_rounding_explains_is_none() {
+    fn gap_within_rounding_is_zero() {
         // 0.1 + 0.2 + 0.3 is 0.6 or 0.6000000000000001, by the order in which they are added.
         for diagonal in [0.6, 0.6000000000000001] {
-            assert_eq!(standing_of(&[diagonal, -0.1, -0.2, -0.3]), RowStanding::Equal);
+            assert_eq!(classify(&[diagonal, -0.1, -0.2, -0.3]), LineDominance::Equal);
         }
-        assert_eq!(standing_of(&[1.0, 1.0, 1e-300]), RowStanding::Equal);
-        assert_eq!(standing_of(&[4.0, -1.0, -1.0, -1.0, -1.0]), RowStanding::Equal);
-        assert_eq!(standing_of(&[1.0, 1.0, 1e-10]), RowStanding::Violated);
-        assert_eq!(standing_of(&[1.0 + 1e-10, -1.0]), RowStanding::Strict);
+        assert_eq!(classify(&[1.0, 1.0, 1e-300]), LineDominance::Equal);
+        assert_eq!(classify(&[4.0, -1.0, -1.0, -1.0, -1.0]), LineDominance::Equal);
+        assert_eq!(classify(&[1.0, 1.0, 1e-10]), LineDominance::Violated);
+        assert_eq!(classify(&[1.0 + 1e-10, -1.0]), LineDominance::Strict);
     }
 
     #[test]
-    fn the_smallest_numbers_have_gaps_like_others() {
-        let least = f64::from_bits(1);
-        assert_eq!(standing_of(&[least, -least]), RowStanding::Equal);
-        assert_eq!(standing_of(&[2.0 * least, -least]), RowStanding::Strict);
+    fn classifies_subnormal_gaps() {
+        let subnormal = f64::from_bits(1);
+        assert_eq!(classify(&[subnormal, -subnormal]), LineDominance::Equal);
+        assert_eq!(classify(&[2.0 * subnormal, -subnormal]), LineDominance::Strict);
     }
 
     #[test]
-    fn a_violation_near_the_largest_number_is_not_taken_for_rounding() {
-        assert_eq!(standing_of(&[0.8e308, 1.2e308]), RowStanding::Violated);
-        assert_eq!(standing_of(&[1.0, f64::MAX, f64::MAX]), RowStanding::Violated);
+    fn detects_violation_near_overflow() {
+        assert_eq!(classify(&[0.8e308, 1.2e308]), LineDominance::Violated);
+        assert_eq!(classify(&[1.0, f64::MAX, f64::MAX]), LineDominance::Violated);
     }
 }

@@ -1,19 +1,19 @@
 //! The graph of a matrix, whose arrows are its nonzeros: the arrows turned around, and where weakly
 //! dominant lines lead.
 
-use super::dominance::{Reach, RowStanding};
+use super::dominance::{Connectivity, LineDominance};
 use crate::sparse::system::Rows;
 
 /// Arrows between lines. A stored zero is none.
 #[derive(Clone, Copy)]
-pub(crate) enum Arrows<'a> {
+pub(crate) enum Digraph<'a> {
     /// From a row to the columns of its nonzeros.
     Rows(Rows<'a>),
     /// From a column to the rows of its nonzeros.
     Columns(&'a ColumnPattern),
 }
 
-impl Arrows<'_> {
+impl Digraph<'_> {
     fn count(&self) -> usize {
         match self {
             Self::Rows(rows) => rows.count(),
@@ -23,20 +23,20 @@ impl Arrows<'_> {
 
     /// Pushes the neighbours not seen before.
     fn visit(&self, node: usize, seen: &mut [bool], stack: &mut Vec<usize>) {
-        let mut meet = |neighbour: u32| {
-            let neighbour = neighbour as usize;
-            if !seen[neighbour] {
-                seen[neighbour] = true;
-                stack.push(neighbour);
+        let mut discover = |neighbor: u32| {
+            let neighbor = neighbor as usize;
+            if !seen[neighbor] {
+                seen[neighbor] = true;
+                stack.push(neighbor);
             }
         };
         match self {
             Self::Rows(rows) => {
                 let (cols, values) = rows.row(node);
                 let nonzeros = cols.iter().zip(values).filter(|(_, value)| **value != 0.0);
-                nonzeros.for_each(|(&col, _)| meet(col));
+                nonzeros.for_each(|(&col, _)| discover(col));
             }
-            Self::Columns(pattern) => pattern.rows_of(node).iter().for_each(|&row| meet(row)),
+            Self::Columns(pattern) => pattern.rows_in(node).iter().for_each(|&row| discover(row)),
         }
     }
 }
@@ -49,7 +49,7 @@ pub(crate) struct ColumnPattern {
 
 impl ColumnPattern {
     /// O(nnz).
-    pub fn of(matrix: Rows<'_>) -> Self {
+    pub fn new(matrix: Rows<'_>) -> Self {
         let nonzeros = || {
             (0..matrix.count()).flat_map(move |row| {
                 let (cols, values) = matrix.row(row);
@@ -75,35 +75,39 @@ impl ColumnPattern {
     }
 
     /// Rows of the nonzeros of one column, ascending.
-    pub fn rows_of(&self, column: usize) -> &[u32] {
+    pub fn rows_in(&self, column: usize) -> &[u32] {
         &self.rows[self.pointers[column] as usize..self.pointers[column + 1] as usize]
     }
 }
 
 /// Where lines with `≥` lead. `lines` are the arrows of the dominant ones, `across` the same turned
 /// around. O(nnz).
-pub(crate) fn reach(lines: Arrows<'_>, across: Arrows<'_>, standings: &[RowStanding]) -> Reach {
-    let strict = standings.iter().map(|standing| *standing == RowStanding::Strict);
+pub(crate) fn connectivity(
+    forward: Digraph<'_>,
+    reverse: Digraph<'_>,
+    dominances: &[LineDominance],
+) -> Connectivity {
+    let strict = dominances.iter().map(|dominance| *dominance == LineDominance::Strict);
     // A line leads to a strict one when the strict one is left against the arrows and meets it.
-    if !all_reached(across, strict.collect()) {
-        return Reach::SomeLeadNowhere;
+    if !all_reached(reverse, strict.collect()) {
+        return Connectivity::NotAllReachStrict;
     }
-    let mut first = vec![false; lines.count()];
+    let mut first = vec![false; forward.count()];
     first[0] = true;
-    if all_reached(lines, first.clone()) && all_reached(across, first) {
-        return Reach::StronglyConnected;
+    if all_reached(forward, first.clone()) && all_reached(reverse, first) {
+        return Connectivity::StronglyConnected;
     }
-    Reach::AllLeadToStrict
+    Connectivity::AllReachStrict
 }
 
-fn all_reached(arrows: Arrows<'_>, mut seen: Vec<bool>) -> bool {
+fn all_reached(graph: Digraph<'_>, mut seen: Vec<bool>) -> bool {
     let mut stack: Vec<usize> =
         seen.iter().enumerate().filter(|(_, seen)| **seen).map(|(node, _)| node).collect();
     let mut reached = stack.len();
     while let Some(node) = stack.pop() {
         let before = stack.len();
-        arrows.visit(node, &mut seen, &mut stack);
+        graph.visit(node, &mut seen, &mut stack);
         reached += stack.len() - before;
     }
-    reached == arrows.count()
+    reached == graph.count()
 }

@@ -7,7 +7,7 @@
 use crate::sparse::system::Rows;
 
 /// Entries looked at, per stored entry, before the search gives up.
-const EFFORT_PER_ENTRY: usize = 50;
+const BUDGET_PER_ENTRY: usize = 50;
 const NONE: u32 = u32::MAX;
 
 /// How many rows can be matched with columns.
@@ -34,77 +34,77 @@ pub(crate) fn structural_rank(rows: Rows<'_>, diagonals: &[f64]) -> StructuralRa
     if diagonals.iter().all(|&value| value != 0.0) {
         return StructuralRank::Full;
     }
-    let mut matching = Matching::along_diagonal(rows, diagonals);
-    matching.grow()
+    let mut matching = Matching::from_diagonal(rows, diagonals);
+    matching.maximize()
 }
 
 /// Places that have to be filled for `A` to have full structural rank: each a row and a column that a largest
 /// matching leaves out, of one number where that can be.
-pub(crate) fn missing_places(rows: Rows<'_>) -> Vec<(usize, usize)> {
+pub(crate) fn missing_entries(rows: Rows<'_>) -> Vec<(usize, usize)> {
     let diagonals: Vec<f64> = (0..rows.count()).map(|row| rows.value_at(row, row as u32)).collect();
-    let mut matching = Matching::along_diagonal(rows, &diagonals);
-    matching.grow();
-    let left = |taken: &[u32]| (0..taken.len()).filter(|&at| taken[at] == NONE).collect();
+    let mut matching = Matching::from_diagonal(rows, &diagonals);
+    matching.maximize();
+    let unmatched = |matches: &[u32]| (0..matches.len()).filter(|&i| matches[i] == NONE).collect();
     let (mut rows, mut columns): (Vec<usize>, Vec<usize>) =
-        (left(&matching.column_of), left(&matching.row_of));
+        (unmatched(&matching.row_to_column), unmatched(&matching.column_to_row));
     let both: Vec<usize> =
         rows.iter().copied().filter(|row| columns.binary_search(row).is_ok()).collect();
     rows.retain(|row| both.binary_search(row).is_err());
     columns.retain(|column| both.binary_search(column).is_err());
-    let same = both.into_iter().map(|at| (at, at));
-    same.chain(rows.into_iter().zip(columns)).collect()
+    let diagonal = both.into_iter().map(|i| (i, i));
+    diagonal.chain(rows.into_iter().zip(columns)).collect()
 }
 
 struct Matching<'a> {
     rows: Rows<'a>,
-    column_of: Vec<u32>,
-    row_of: Vec<u32>,
+    row_to_column: Vec<u32>,
+    column_to_row: Vec<u32>,
     /// Distance of a row from the unmatched ones along alternating paths.
     layer: Vec<u32>,
     /// Where the search in a row goes on.
     next_entry: Vec<u32>,
     matched: usize,
-    effort_left: usize,
+    budget: usize,
 }
 
 impl<'a> Matching<'a> {
-    fn along_diagonal(rows: Rows<'a>, diagonals: &[f64]) -> Self {
+    fn from_diagonal(rows: Rows<'a>, diagonals: &[f64]) -> Self {
         let n = diagonals.len();
         let mut matching = Self {
             rows,
-            column_of: vec![NONE; n],
-            row_of: vec![NONE; n],
+            row_to_column: vec![NONE; n],
+            column_to_row: vec![NONE; n],
             layer: vec![NONE; n],
             next_entry: vec![0; n],
             matched: 0,
-            effort_left: EFFORT_PER_ENTRY * (rows.indices.len() + n),
+            budget: BUDGET_PER_ENTRY * (rows.indices.len() + n),
         };
         for (row, &diagonal) in diagonals.iter().enumerate() {
             if diagonal != 0.0 {
-                matching.join(row, row);
+                matching.add_pair(row, row);
                 matching.matched += 1;
             }
         }
         matching
     }
 
-    fn join(&mut self, row: usize, column: usize) {
-        self.column_of[row] = column as u32;
-        self.row_of[column] = row as u32;
+    fn add_pair(&mut self, row: usize, column: usize) {
+        self.row_to_column[row] = column as u32;
+        self.column_to_row[column] = row as u32;
     }
 
-    fn grow(&mut self) -> StructuralRank {
-        let n = self.column_of.len();
+    fn maximize(&mut self) -> StructuralRank {
+        let n = self.row_to_column.len();
         while self.matched < n {
-            if self.effort_left == 0 {
+            if self.budget == 0 {
                 return StructuralRank::AtLeast { rank: self.matched };
             }
-            if !self.layer_rows() {
+            if !self.build_layers() {
                 return self.deficiency();
             }
             self.next_entry.copy_from_slice(&self.rows.pointers[..n]);
             for row in 0..n {
-                if self.column_of[row] == NONE && self.augment(row) {
+                if self.row_to_column[row] == NONE && self.augment(row) {
                     self.matched += 1;
                 }
             }
@@ -113,10 +113,10 @@ impl<'a> Matching<'a> {
     }
 
     /// Breadth-first layers from all unmatched rows; false when no unmatched column can be reached.
-    fn layer_rows(&mut self) -> bool {
+    fn build_layers(&mut self) -> bool {
         self.layer.fill(NONE);
         let mut frontier: Vec<u32> = (0..)
-            .zip(&self.column_of)
+            .zip(&self.row_to_column)
             .filter(|(_, col)| **col == NONE)
             .map(|(row, _)| row)
             .collect();
@@ -130,17 +130,17 @@ impl<'a> Matching<'a> {
             let mut found = false;
             for &row in &frontier {
                 for column in nonzero_columns(self.rows, row as usize) {
-                    let holder = self.row_of[column];
-                    if holder == NONE {
+                    let matched_row = self.column_to_row[column];
+                    if matched_row == NONE {
                         found = true;
-                    } else if self.layer[holder as usize] == NONE {
-                        self.layer[holder as usize] = depth;
-                        reached.push(holder);
+                    } else if self.layer[matched_row as usize] == NONE {
+                        self.layer[matched_row as usize] = depth;
+                        reached.push(matched_row);
                     }
                 }
             }
-            let looked_at = frontier.iter().map(|&row| self.rows.cols(row as usize).len());
-            self.spend(looked_at.sum::<usize>() + frontier.len());
+            let scanned = frontier.iter().map(|&row| self.rows.cols(row as usize).len());
+            self.spend(scanned.sum::<usize>() + frontier.len());
             if found {
                 return true;
             }
@@ -154,20 +154,20 @@ impl<'a> Matching<'a> {
         let mut path: Vec<(usize, usize)> = vec![];
         let mut row = start;
         loop {
-            match self.next_step(row) {
-                Some(column) if self.row_of[column] == NONE => {
-                    self.join(row, column);
+            match self.next_column(row) {
+                Some(column) if self.column_to_row[column] == NONE => {
+                    self.add_pair(row, column);
                     for &(row, column) in path.iter().rev() {
-                        self.join(row, column);
+                        self.add_pair(row, column);
                     }
                     return true;
                 }
                 Some(column) => {
                     path.push((row, column));
-                    row = self.row_of[column] as usize;
+                    row = self.column_to_row[column] as usize;
                 }
                 None => match path.pop() {
-                    Some((earlier, _)) => row = earlier,
+                    Some((previous, _)) => row = previous,
                     None => return false,
                 },
             }
@@ -175,9 +175,9 @@ impl<'a> Matching<'a> {
     }
 
     /// The next column of `row` that is free or leads one layer on.
-    fn next_step(&mut self, row: usize) -> Option<usize> {
+    fn next_column(&mut self, row: usize) -> Option<usize> {
         while self.next_entry[row] < self.rows.pointers[row + 1] {
-            if self.effort_left == 0 {
+            if self.budget == 0 {
                 return None;
             }
             self.spend(1);
@@ -187,35 +187,36 @@ impl<'a> Matching<'a> {
                 continue;
             }
             let column = self.rows.indices[entry] as usize;
-            let holder = self.row_of[column];
-            let onward = holder == NONE || self.layer[holder as usize] == self.layer[row] + 1;
-            if onward {
+            let matched_row = self.column_to_row[column];
+            let is_admissible =
+                matched_row == NONE || self.layer[matched_row as usize] == self.layer[row] + 1;
+            if is_admissible {
                 return Some(column);
             }
         }
         None
     }
 
-    fn spend(&mut self, effort: usize) {
-        self.effort_left = self.effort_left.saturating_sub(effort);
+    fn spend(&mut self, work: usize) {
+        self.budget = self.budget.saturating_sub(work);
     }
 
     /// No unmatched column can be reached from the first unmatched row: the rows reached from it hold
     /// nonzeros only in the columns that the others among them are matched with.
     fn deficiency(&mut self) -> StructuralRank {
-        let unmatched = self.column_of.iter().position(|&column| column == NONE);
+        let unmatched = self.row_to_column.iter().position(|&column| column == NONE);
         let row = unmatched.expect("the matching is not perfect");
-        let mut seen = vec![false; self.column_of.len()];
+        let mut seen = vec![false; self.row_to_column.len()];
         let mut stack = vec![row];
         let mut rows = 0;
         seen[row] = true;
         while let Some(row) = stack.pop() {
             rows += 1;
             for column in nonzero_columns(self.rows, row) {
-                let holder = self.row_of[column] as usize;
-                if !seen[holder] {
-                    seen[holder] = true;
-                    stack.push(holder);
+                let matched_row = self.column_to_row[column] as usize;
+                if !seen[matched_row] {
+                    seen[matched_row] = true;
+                    stack.push(matched_row);
                 }
             }
         }
@@ -240,10 +241,10 @@ mod tests {
     use crate::sparse::assembly::assemble;
     use crate::sparse::system::MatrixArrays;
 
-    fn rank_of(n: usize, dense: &[f64]) -> StructuralRank {
+    fn dense_rank(n: usize, dense: &[f64]) -> StructuralRank {
         let matrix = assemble(n, n, MatrixArrays::Dense { values: dense.to_vec() }).unwrap();
         let diagonals: Vec<f64> = (0..n).map(|i| dense[i * n + i]).collect();
-        structural_rank(Rows::of(&matrix), &diagonals)
+        structural_rank(Rows::from_matrix(&matrix), &diagonals)
     }
 
     /// Largest matching of rows `row..`, by trying everything.
@@ -263,23 +264,23 @@ mod tests {
     }
 
     #[test]
-    fn a_permutation_has_full_rank_and_two_rows_in_one_column_have_not() {
-        assert_eq!(rank_of(2, &[0.0, 1.0, 1.0, 0.0]), StructuralRank::Full);
+    fn detects_full_and_deficient_rank() {
+        assert_eq!(dense_rank(2, &[0.0, 1.0, 1.0, 0.0]), StructuralRank::Full);
         assert_eq!(
-            rank_of(3, &[1.0, 0.0, 0.0, 1.0, 0.0, 0.0, 0.0, 1.0, 1.0]),
+            dense_rank(3, &[1.0, 0.0, 0.0, 1.0, 0.0, 0.0, 0.0, 1.0, 1.0]),
             StructuralRank::Deficient { rank: 2, row: 1, rows: 2 }
         );
     }
 
     proptest! {
         #[test]
-        fn the_rank_agrees_with_trying_every_matching(
+        fn rank_matches_brute_force(
             n in 1usize..6,
             cells in proptest::collection::vec(prop_oneof![3 => Just(0.0), 2 => Just(1.0)], 36),
         ) {
             let dense = &cells[..n * n];
             let expected = brute_force(n, dense, 0, &mut vec![false; n]);
-            match rank_of(n, dense) {
+            match dense_rank(n, dense) {
                 StructuralRank::Full => prop_assert_eq!(expected, n),
                 StructuralRank::Deficient { rank, rows, .. } => {
                     prop_assert_eq!(rank, expected);

@@ -10,23 +10,23 @@ pub mod definiteness;
 pub mod dominance;
 mod graph;
 pub(crate) mod matching;
-mod mirror;
-mod pass;
-pub mod prospects;
+mod stats;
+pub mod suitability;
+mod symmetry;
 
 pub use definiteness::Definiteness;
 pub use dominance::{Dominance, DominanceKind, Violation};
 pub use matching::StructuralRank;
-pub use prospects::{Prospect, Verdict};
+pub use suitability::{Suitability, Verdict};
 
 use crate::sparse::parallel;
 use crate::sparse::system::{LinearSystem, Rows};
 use crate::types::options::MethodName;
 
 use columns::ColumnSum;
-use dominance::Reach;
-use graph::Arrows;
-use pass::Columns;
+use dominance::Connectivity;
+use graph::Digraph;
+use stats::Columns;
 
 /// A relative difference of mirrored entries that rounding in the sender's arithmetic explains.
 pub const SYMMETRY_ROUNDING: f64 = 1e-12;
@@ -66,7 +66,7 @@ pub struct Analysis {
     /// beside it, so `A⁻¹ ≥ 0`.
     pub m_matrix: bool,
     /// One for each of [`MethodName::ALL`], in that order.
-    pub suitability: Vec<Prospect>,
+    pub suitability: Vec<Suitability>,
 }
 
 /// Is `A = Aᵀ`?
@@ -87,7 +87,7 @@ pub struct Symmetry {
 
 impl Symmetry {
     /// Symmetric, or asymmetric by no more than 1e-12, relatively, in any pair.
-    pub fn up_to_rounding(&self) -> bool {
+    pub fn holds_up_to_rounding(&self) -> bool {
         self.max_relative_difference <= SYMMETRY_ROUNDING
     }
 }
@@ -188,7 +188,7 @@ pub enum HMatrixProof {
 impl HMatrixProof {
     /// Whether errors cannot grow on the way, so that what holds in exact arithmetic holds in floating
     /// point up to its precision: where the diagonal dominates, no iteration enlarges the error.
-    pub fn bounds_growth(self) -> bool {
+    pub fn is_stable(self) -> bool {
         match self {
             Self::StrictRows
             | Self::StrictColumns
@@ -208,133 +208,137 @@ impl Analysis {
     /// Analyses a system in O(nnz) time (the structural rank: bounded by a multiple of it), as much as a
     /// handful of products with `A`, and with 24 n bytes as its memory. The pattern of `Aᵀ` (4 bytes an entry)
     /// comes only where sums of columns leave a question open, and goes before the analysis ends.
-    pub fn of(system: &LinearSystem) -> Self {
-        Self::of_rows(system.rows())
+    pub fn new(system: &LinearSystem) -> Self {
+        Self::from_rows(system.rows())
     }
 
     /// The same of a square matrix that stands in no system.
-    pub(crate) fn of_rows(rows: Rows) -> Self {
+    pub(crate) fn from_rows(rows: Rows) -> Self {
         let (order, nonzeros) = (rows.count(), rows.values.len());
-        let (symmetry, components, columns, mut found) = read(rows);
+        let (symmetry, components, columns, mut stats) = scan_matrix(rows);
         // The arrows of a symmetric matrix go both ways: one component needs no search.
-        let whole = symmetry.values && components.count == 1;
+        let is_strongly_connected = symmetry.values && components.count == 1;
         // Where values are symmetric the arrows are, too: stored zeros are none.
-        let arrows = Arrows::Rows(rows);
-        let across = || match symmetry.values {
-            true => arrows,
-            false => columns.arrows(rows),
+        let forward = Digraph::Rows(rows);
+        let reverse = || match symmetry.values {
+            true => forward,
+            false => columns.graph(rows),
         };
-        let row_dominance = found.row_tally.finish(|| match whole {
-            true => Reach::StronglyConnected,
-            false => graph::reach(arrows, across(), &found.row_standings),
+        let row_dominance = stats.row_counts.finish(|| match is_strongly_connected {
+            true => Connectivity::StronglyConnected,
+            false => graph::connectivity(forward, reverse(), &stats.row_dominances),
         });
-        let column_dominance = found.column_tally.finish(|| match whole {
-            true => Reach::StronglyConnected,
-            false => graph::reach(across(), arrows, &found.column_standings),
+        let column_dominance = stats.column_counts.finish(|| match is_strongly_connected {
+            true => Connectivity::StronglyConnected,
+            false => graph::connectivity(reverse(), forward, &stats.column_dominances),
         });
-        let h_matrix = h_matrix_proof(&found, row_dominance.kind, column_dominance.kind);
-        let rank = matching::structural_rank(rows, &found.diagonals);
-        let structure = std::mem::take(&mut found.empty).structure(rank);
-        let definiteness = Definiteness::of(rows, &symmetry, &found, h_matrix);
+        let h_matrix = h_matrix_proof(&stats, row_dominance.kind, column_dominance.kind);
+        let rank = matching::structural_rank(rows, &stats.diagonals);
+        let structure = std::mem::take(&mut stats.empty).into_structure(rank);
+        let definiteness = Definiteness::classify(rows, &symmetry, &stats, h_matrix);
         let m_matrix = h_matrix.is_some()
-            && found.signs.z_matrix
-            && found.diagonal.negatives == 0
-            && found.diagonal.zeros == 0;
+            && stats.signs.z_matrix
+            && stats.diagonal.negatives == 0
+            && stats.diagonal.zeros == 0;
         let mut analysis = Self {
             order,
             nonzeros,
             density: nonzeros as f64 / (order as f64).powi(2),
-            max_row_entries: found.max_row_entries,
-            max_column_entries: found.max_column_entries,
-            norm_infinity: found.norm_infinity,
-            norm_one: found.norm_one,
+            max_row_entries: stats.max_row_entries,
+            max_column_entries: stats.max_column_entries,
+            norm_infinity: stats.norm_infinity,
+            norm_one: stats.norm_one,
             components,
             symmetry,
             row_dominance,
             column_dominance,
-            symmetric_part_gap: found.symmetric_part_gap,
-            diagonal: found.diagonal,
-            signs: found.signs,
-            bandwidth: found.bandwidth,
+            symmetric_part_gap: stats.symmetric_part_gap,
+            diagonal: stats.diagonal,
+            signs: stats.signs,
+            bandwidth: stats.bandwidth,
             structure,
             definiteness,
             h_matrix,
             m_matrix,
             suitability: vec![],
         };
-        analysis.suitability = prospects::of(&analysis);
+        analysis.suitability = suitability::assess(&analysis);
         analysis
     }
 
     /// What is to be expected of `method`.
-    pub fn prospect(&self, method: MethodName) -> &Prospect {
+    pub fn suitability_for(&self, method: MethodName) -> &Suitability {
         self.suitability
             .iter()
-            .find(|prospect| prospect.method == method)
+            .find(|suitability_for| suitability_for.method == method)
             .expect("every method has a prospect")
     }
 
     /// Proven to have exactly one solution for every `b`.
-    pub fn nonsingular(&self) -> bool {
+    pub fn is_nonsingular(&self) -> bool {
         self.h_matrix.is_some() || self.symmetric_part_gap > 0.0
     }
 
     /// Why `A` is an H-matrix whose methods hold in floating point as well.
-    pub fn h_matrix_without_growth(&self) -> Option<HMatrixProof> {
-        self.h_matrix.filter(|proof| proof.bounds_growth())
+    pub fn stable_h_matrix_proof(&self) -> Option<HMatrixProof> {
+        self.h_matrix.filter(|proof| proof.is_stable())
     }
 }
 
 /// Everything that is read entry by entry. What is found does not depend on the order in which it is
 /// found out, nor on the number of threads.
-fn read(rows: Rows<'_>) -> (Symmetry, Components, Columns<'_>, pass::Findings) {
-    let likely = mirror::looks_symmetric(rows);
-    let as_rows = Columns::Symmetric;
-    let ((symmetry, components), early) = match likely {
-        true => beside(
+fn scan_matrix(rows: Rows<'_>) -> (Symmetry, Components, Columns<'_>, stats::MatrixStats) {
+    let likely_symmetric = symmetry::looks_symmetric(rows);
+    let symmetric_columns = Columns::Symmetric;
+    let ((symmetry, components), speculation) = match likely_symmetric {
+        true => join_if_large(
             rows,
-            || mirror::walk(rows),
-            || Early::Findings(Box::new(pass::over(rows, &as_rows))),
+            || symmetry::scan(rows),
+            || Speculation::Stats(Box::new(stats::compute(rows, &symmetric_columns))),
         ),
-        false => beside(rows, || mirror::walk(rows), || Early::Sums(columns::sums(rows))),
+        false => {
+            join_if_large(rows, || symmetry::scan(rows), || Speculation::Sums(columns::sums(rows)))
+        }
     };
     let symmetric = symmetry.pattern && symmetry.values;
-    let summed = match early {
-        Early::Findings(found) if symmetric => return (symmetry, components, as_rows, *found),
-        Early::Findings(_) => columns::sums(rows),
-        Early::Sums(sums) => sums,
+    let column_sums = match speculation {
+        Speculation::Stats(stats) if symmetric => {
+            return (symmetry, components, symmetric_columns, *stats);
+        }
+        Speculation::Stats(_) => columns::sums(rows),
+        Speculation::Sums(sums) => sums,
     };
-    let columns = Columns::summed(rows, summed);
-    let found = pass::over(rows, &columns);
-    (symmetry, components, columns, found)
+    let columns = Columns::summed(rows, column_sums);
+    let stats = stats::compute(rows, &columns);
+    (symmetry, components, columns, stats)
 }
 
 /// What was found out beside the walk, on a guess.
-enum Early {
+enum Speculation {
     /// As if the matrix was symmetric.
-    Findings(Box<pass::Findings>),
+    Stats(Box<stats::MatrixStats>),
     Sums(Vec<ColumnSum>),
 }
 
 /// Both, at once where that pays.
-fn beside<A: Send, B: Send>(
+fn join_if_large<A: Send, B: Send>(
     rows: Rows<'_>,
-    one: impl FnOnce() -> A + Send,
-    other: impl FnOnce() -> B + Send,
+    first: impl FnOnce() -> A + Send,
+    second: impl FnOnce() -> B + Send,
 ) -> (A, B) {
-    match rows.values.len() >= pass::PARALLEL_ENTRIES_MIN {
-        true => parallel::join(one, other),
-        false => (one(), other()),
+    match rows.values.len() >= stats::MIN_PARALLEL_ENTRIES {
+        true => parallel::join(first, second),
+        false => (first(), second()),
     }
 }
 
 fn h_matrix_proof(
-    found: &pass::Findings,
+    stats: &stats::MatrixStats,
     rows: DominanceKind,
     columns: DominanceKind,
 ) -> Option<HMatrixProof> {
     use DominanceKind as Kind;
-    let triangular = found.bandwidth.lower == 0 || found.bandwidth.upper == 0;
+    let triangular = stats.bandwidth.lower == 0 || stats.bandwidth.upper == 0;
     match (rows, columns) {
         (Kind::Strict, _) => Some(HMatrixProof::StrictRows),
         (_, Kind::Strict) => Some(HMatrixProof::StrictColumns),
@@ -343,7 +347,7 @@ fn h_matrix_proof(
         (Kind::WeaklyChained, _) => Some(HMatrixProof::WeaklyChainedRows),
         (_, Kind::WeaklyChained) => Some(HMatrixProof::WeaklyChainedColumns),
         (Kind::Weak | Kind::None, Kind::Weak | Kind::None)
-            if triangular && found.diagonal.zeros == 0 =>
+            if triangular && stats.diagonal.zeros == 0 =>
         {
             Some(HMatrixProof::Triangular)
         }
@@ -356,17 +360,17 @@ mod tests {
     use super::*;
     use crate::sparse::system::MatrixArrays;
 
-    fn analysis_of(dense: &[&[f64]]) -> Analysis {
+    fn analyze(dense: &[&[f64]]) -> Analysis {
         let n = dense.len();
         let arrays = MatrixArrays::Dense { values: dense.concat() };
-        Analysis::of(&LinearSystem::assemble(n, n, arrays, vec![1.0; n]).unwrap())
+        Analysis::new(&LinearSystem::assemble(n, n, arrays, vec![1.0; n]).unwrap())
     }
 
     fn check(dense: &[&[f64]], expected: [(MethodName, Verdict); 4]) {
-        let analysis = analysis_of(dense);
+        let analysis = analyze(dense);
         for (method, verdict) in expected {
-            let prospect = analysis.prospect(method);
-            assert_eq!(prospect.verdict, verdict, "{method}: {}", prospect.reason);
+            let entry = analysis.suitability_for(method);
+            assert_eq!(entry.verdict, verdict, "{method}: {}", entry.reason);
         }
     }
 
@@ -387,9 +391,9 @@ mod tests {
     use Verdict::{Certain, Impossible, Possible};
 
     #[test]
-    fn a_weakly_dominant_connected_laplacian_with_one_ground_is_definite() {
+    fn grounded_laplacian_is_positive_definite() {
         let laplacian: &[&[f64]] = &[&[2.0, -1.0, 0.0], &[-1.0, 2.0, -1.0], &[0.0, -1.0, 2.0]];
-        let analysis = analysis_of(laplacian);
+        let analysis = analyze(laplacian);
         assert_eq!(analysis.row_dominance.kind, DominanceKind::Irreducible);
         assert_eq!(analysis.definiteness, Definiteness::Positive);
         assert!(analysis.m_matrix);
@@ -397,64 +401,64 @@ mod tests {
     }
 
     #[test]
-    fn an_ungrounded_laplacian_is_proven_nothing() {
+    fn ungrounded_laplacian_has_no_guarantee() {
         let singular: &[&[f64]] = &[&[1.0, -1.0], &[-1.0, 1.0]];
-        assert_eq!(analysis_of(singular).row_dominance.kind, DominanceKind::Weak);
+        assert_eq!(analyze(singular).row_dominance.kind, DominanceKind::Weak);
         check(singular, verdicts(Possible, Possible, Possible, Possible));
     }
 
     #[test]
-    fn a_triangle_whose_errors_may_grow_is_certain_for_no_method() {
-        let steep: &[&[f64]] = &[&[1.0, 0.0, 0.0], &[10.0, 1.0, 0.0], &[0.0, 10.0, 1.0]];
-        assert_eq!(analysis_of(steep).h_matrix, Some(HMatrixProof::Triangular));
-        assert!(analysis_of(steep).suitability.iter().all(|found| found.verdict != Certain));
-        let gentle: &[&[f64]] = &[&[1.0, 0.0, 0.0], &[-1.0, 1.0, 0.0], &[0.0, -1.0, 1.0]];
-        assert_eq!(analysis_of(gentle).h_matrix, Some(HMatrixProof::WeaklyChainedRows));
-        check(gentle, verdicts(Certain, Impossible, Possible, Certain));
+    fn non_dominant_triangular_matrix_has_no_guarantee() {
+        let non_dominant: &[&[f64]] = &[&[1.0, 0.0, 0.0], &[10.0, 1.0, 0.0], &[0.0, 10.0, 1.0]];
+        assert_eq!(analyze(non_dominant).h_matrix, Some(HMatrixProof::Triangular));
+        assert!(analyze(non_dominant).suitability.iter().all(|found| found.verdict != Certain));
+        let dominant: &[&[f64]] = &[&[1.0, 0.0, 0.0], &[-1.0, 1.0, 0.0], &[0.0, -1.0, 1.0]];
+        assert_eq!(analyze(dominant).h_matrix, Some(HMatrixProof::WeaklyChainedRows));
+        check(dominant, verdicts(Certain, Impossible, Possible, Certain));
     }
 
     #[test]
-    fn halves_that_underflow_prove_nothing() {
-        let least = 5e-324;
-        let singular: &[&[f64]] = &[&[least, -least], &[-least, least]];
-        assert!(!analysis_of(singular).nonsingular());
+    fn underflow_does_not_prove_nonsingularity() {
+        let subnormal = 5e-324;
+        let singular: &[&[f64]] = &[&[subnormal, -subnormal], &[-subnormal, subnormal]];
+        assert!(!analyze(singular).is_nonsingular());
         check(singular, verdicts(Possible, Possible, Possible, Possible));
     }
 
     #[test]
-    fn the_gap_of_the_symmetric_part_is_never_above_the_true_one() {
+    fn symmetric_part_gap_is_a_lower_bound() {
         let matrix: &[&[f64]] = &[&[1.0, 1e-20], &[1e-20, 1.0]];
-        let gap = analysis_of(matrix).symmetric_part_gap;
+        let gap = analyze(matrix).symmetric_part_gap;
         assert!(gap < 1.0 && gap > 1.0 - 1e-14, "the true one is 1 - 1e-20, found {gap}");
     }
 
     #[test]
-    fn a_swap_has_no_diagonal_to_divide_by() {
+    fn zero_diagonal_rules_out_jacobi_and_cg() {
         check(&[&[0.0, 1.0], &[1.0, 0.0]], verdicts(Impossible, Impossible, Possible, Possible));
     }
 
     #[test]
-    fn an_indefinite_minor_refutes_cg_and_jacobi() {
+    fn indefinite_minor_rules_out_jacobi_and_cg() {
         check(&[&[1.0, 2.0], &[2.0, 1.0]], verdicts(Impossible, Impossible, Possible, Possible));
     }
 
     #[test]
-    fn an_asymmetric_dominant_matrix_is_for_jacobi_and_not_for_cg() {
+    fn asymmetric_dominant_matrix_suits_jacobi_not_cg() {
         let matrix: &[&[f64]] = &[&[3.0, 1.0], &[0.0, 2.0]];
         check(matrix, verdicts(Certain, Impossible, Possible, Certain));
-        let found = analysis_of(matrix).symmetry.first_asymmetry.unwrap();
+        let found = analyze(matrix).symmetry.first_asymmetry.unwrap();
         assert_eq!(found, Asymmetry { row: 0, col: 1, value: 1.0, mirrored: 0.0 });
     }
 
     #[test]
-    fn a_structurally_singular_matrix_is_impossible_for_all() {
+    fn structural_singularity_rules_out_all_methods() {
         let matrix: &[&[f64]] = &[&[1.0, 0.0], &[1.0, 0.0]];
         check(matrix, verdicts(Impossible, Impossible, Impossible, Impossible));
-        assert_eq!(analysis_of(matrix).structure.first_empty_column, Some(1));
+        assert_eq!(analyze(matrix).structure.first_empty_column, Some(1));
     }
 
     #[test]
-    fn one_unknown_is_a_system() {
+    fn analyzes_one_by_one_matrix() {
         check(&[&[-2.0]], verdicts(Certain, Impossible, Possible, Certain));
         check(&[&[0.0]], verdicts(Impossible, Impossible, Impossible, Impossible));
     }

@@ -3,7 +3,7 @@
 //! is seen from the row alone. Against accidents, not against forgers.
 
 /// Takes the place of a column for an entry of `b`, which no column has.
-const RHS: u32 = u32::MAX;
+const RHS_COLUMN: u32 = u32::MAX;
 
 /// Of one row: an altered one goes unseen with a chance of 2⁻³².
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -11,22 +11,22 @@ pub(crate) struct RowDigest(u32);
 
 impl RowDigest {
     /// Of a row with these columns and values, as it is. O(its entries).
-    pub fn of(entries: impl Iterator<Item = (u32, f64)>, rhs: f64) -> Self {
+    pub fn new(entries: impl Iterator<Item = (u32, f64)>, rhs: f64) -> Self {
         let entries = entries.map(|(col, value)| hash(col, value));
-        Self(entries.fold(hash(RHS, rhs), u32::wrapping_add))
+        Self(entries.fold(hash(RHS_COLUMN, rhs), u32::wrapping_add))
     }
 
     /// The row's entry in column `col` was `old` and is `new`.
-    pub fn entry_changed(&mut self, col: usize, old: f64, new: f64) {
-        self.changed(col as u32, old, new);
+    pub fn update_entry(&mut self, col: usize, old: f64, new: f64) {
+        self.update(col as u32, old, new);
     }
 
     /// Its entry of `b` was `old` and is `new`.
-    pub fn rhs_changed(&mut self, old: f64, new: f64) {
-        self.changed(RHS, old, new);
+    pub fn update_rhs(&mut self, old: f64, new: f64) {
+        self.update(RHS_COLUMN, old, new);
     }
 
-    fn changed(&mut self, col: u32, old: f64, new: f64) {
+    fn update(&mut self, col: u32, old: f64, new: f64) {
         self.0 = self.0.wrapping_add(hash(col, new)).wrapping_sub(hash(col, old));
     }
 }

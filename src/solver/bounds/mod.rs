@@ -3,16 +3,16 @@
 //!
 //! Nothing here decides when to look for a witness or what to do without one: that is the session's.
 
-pub(crate) mod bound;
+pub(crate) mod componentwise;
 pub(crate) mod digest;
-pub(crate) mod directed;
-pub(crate) mod loss;
 mod repair;
 pub(crate) mod replica;
+pub(crate) mod residual_gap;
+pub(crate) mod rounding;
+pub(crate) mod scaling_vector;
 pub(crate) mod search;
-pub(crate) mod witness;
 
-pub use bound::{ErrorBound, Residual};
-pub(crate) use search::search_unless;
+pub use componentwise::{ComponentwiseBound, Residual};
+pub use scaling_vector::{ScalingVector, ScalingVectorError};
+pub(crate) use search::search_cancellable;
 pub use search::{SearchLimits, find};
-pub use witness::{Witness, WitnessFault};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use crate::sparse::kernel::error_free::subtract_products;
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
-use crate::types::update::{EditFault, EntryPlace, Update};
+use crate::types::update::{EditError, EntryIndex, Update};
 
 /// Bytes of an entry that is not in the compressed rows yet.
-const ADDED_BYTES: u64 = 48;
+const BYTES_PER_ADDED_ENTRY: u64 = 48;
 
 /// `A` (n by n) and `b`. A clone shares both until one of the two changes them.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,12 +38,13 @@ impl From<LinearSystem> for Replica {
 
 impl Replica {
     /// Bytes of one with so many rows and stored entries.
-    pub fn bytes_of(order: usize, entries: usize) -> u64 {
+    pub fn estimate_bytes(order: usize, entries: usize) -> u64 {
         (order.saturating_add(entries) as u64).saturating_mul(12)
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        Self::bytes_of(self.rhs.len(), self.matrix.nnz()) + ADDED_BYTES * self.added.len() as u64
+        Self::estimate_bytes(self.rhs.len(), self.matrix.nnz())
+            + BYTES_PER_ADDED_ENTRY * self.added.len() as u64
     }
 
     /// `b`, length n.
@@ -63,17 +64,17 @@ impl Replica {
     ///
     /// # Errors
     /// An edit does not fit, so this is not the system that accepted it. Earlier edits stay made.
-    pub fn apply(&mut self, delta: &Update) -> Result<(), EditFault> {
+    pub fn apply(&mut self, update: &Update) -> Result<(), EditError> {
         let order = self.rhs.len();
-        for edit in delta.rhs() {
-            let row = edit.place.row;
-            let held = Arc::make_mut(&mut self.rhs).get_mut(row);
-            let held = held.ok_or(EditFault::RowOutOfRange { row, order })?;
-            *held = edit.outcome(*held)?;
+        for edit in update.rhs() {
+            let row = edit.position.row;
+            let value = Arc::make_mut(&mut self.rhs).get_mut(row);
+            let value = value.ok_or(EditError::RowOutOfRange { row, order })?;
+            *value = edit.apply_to(*value)?;
         }
-        for edit in delta.entries() {
-            let held = self.entry(edit.place)?;
-            *held = edit.outcome(*held)?;
+        for edit in update.entries() {
+            let value = self.entry_mut(edit.position)?;
+            *value = edit.apply_to(*value)?;
         }
         if self.added.len() > (self.matrix.nnz() + order) / 16 {
             self.merge();
@@ -81,13 +82,13 @@ impl Replica {
         Ok(())
     }
 
-    fn entry(&mut self, EntryPlace { row, col }: EntryPlace) -> Result<&mut f64, EditFault> {
+    fn entry_mut(&mut self, EntryIndex { row, col }: EntryIndex) -> Result<&mut f64, EditError> {
         let order = self.rhs.len();
         if row >= order {
-            return Err(EditFault::RowOutOfRange { row, order });
+            return Err(EditError::RowOutOfRange { row, order });
         }
         if col >= order {
-            return Err(EditFault::ColOutOfRange { col, order });
+            return Err(EditError::ColOutOfRange { col, order });
         }
         Ok(match self.matrix.nnz_index(row, col) {
             Some(stored) => &mut Arc::make_mut(&mut self.matrix)[stored],
@@ -97,19 +98,19 @@ impl Replica {
 
     /// Brings the added entries into the compressed rows, and leaves zeros out.
     fn merge(&mut self) {
-        let (order, rows) = (self.rhs.len(), Rows::of(&self.matrix));
+        let (order, rows) = (self.rhs.len(), Rows::from_matrix(&self.matrix));
         let entries = self.matrix.nnz() + self.added.len();
         let mut merged: (Vec<u32>, Vec<f64>) =
             (Vec::with_capacity(entries), Vec::with_capacity(entries));
         let mut added = std::mem::take(&mut self.added).into_iter().peekable();
-        let (mut pointers, mut of_row) = (vec![0], vec![]);
+        let (mut pointers, mut row_entries) = (vec![0], vec![]);
         for row in 0..order {
-            of_row.extend(rows.entries(row));
-            while let Some(((_, col), value)) = added.next_if(|(place, _)| place.0 == row) {
-                of_row.push((col, value));
+            row_entries.extend(rows.entries(row));
+            while let Some(((_, col), value)) = added.next_if(|(position, _)| position.0 == row) {
+                row_entries.push((col, value));
             }
-            of_row.sort_by_key(|(col, _)| *col);
-            merged.extend(of_row.drain(..).filter(|(_, value)| *value != 0.0));
+            row_entries.sort_by_key(|(col, _)| *col);
+            merged.extend(row_entries.drain(..).filter(|(_, value)| *value != 0.0));
             pointers.push(merged.0.len() as u32);
         }
         self.matrix = Arc::new(CsrMatrix::new((order, order), pointers, merged.0, merged.1));
@@ -122,15 +123,15 @@ impl Replica {
     pub fn residual_bounds(&mut self, x: &[f64]) -> ResidualBounds {
         assert_eq!(x.len(), self.rhs.len());
         let rhs = Arc::clone(&self.rhs);
-        let rows = Rows::of(self.matrix());
-        let of_row = |(row, b): (usize, &f64)| {
+        let rows = Rows::from_matrix(self.matrix());
+        let row_bound = |(row, b): (usize, &f64)| {
             residual_bound(*b, rows.entries(row).map(|(col, a)| (a, x[col as usize])))
         };
-        let residuals: Vec<f64> = rhs.iter().enumerate().map(of_row).collect();
+        let residuals: Vec<f64> = rhs.iter().enumerate().map(row_bound).collect();
         if !residuals.iter().chain(x).all(|value| value.is_finite()) {
             return ResidualBounds { norm: f64::INFINITY, relative: f64::INFINITY };
         }
-        let ((_, norm), (rhs_norm, _)) = (norm_between(&residuals), norm_between(&rhs));
+        let ((_, norm), (rhs_norm, _)) = (norm_bounds(&residuals), norm_bounds(&rhs));
         let relative =
             if norm == 0.0 || rhs_norm == 0.0 { norm } else { (norm / rhs_norm).next_up() };
         ResidualBounds { norm, relative }
@@ -150,12 +151,13 @@ fn residual_bound(b: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
 }
 
 /// A lower and an upper bound of `‖v‖₂`, for finite entries. Both are 0 only where `v = 0`.
-fn norm_between(v: &[f64]) -> (f64, f64) {
+fn norm_bounds(v: &[f64]) -> (f64, f64) {
     let largest = v.iter().fold(0.0, |largest: f64, value| largest.max(value.abs()));
     if largest == 0.0 {
         return (0.0, 0.0);
     }
-    let scaled = v.iter().map(|value| value / largest).map(|part| part * part).sum::<f64>().sqrt();
+    let scaled =
+        v.iter().map(|value| value / largest).map(|ratio| ratio * ratio).sum::<f64>().sqrt();
     let slack = (v.len() + 8) as f64 * f64::EPSILON;
     let lower = (scaled * (1.0 - slack) * largest).next_down().max(largest);
     (lower, (scaled * (1.0 + slack) * largest).next_up())

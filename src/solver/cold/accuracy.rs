@@ -1,58 +1,58 @@
 //! How good the `x` of a solve is: a proven bound, or what its method tells of itself.
 
 use crate::analysis::DominanceKind;
-use crate::bounds::{ErrorBound, Witness};
-use crate::cold::Engine;
-use crate::cold::midway::hidden_error;
-use crate::direct::{Direct, Shape};
+use crate::bounds::{ComponentwiseBound, ScalingVector};
+use crate::cold::ColdSolve;
+use crate::cold::error_estimate::hidden_error;
+use crate::direct::{DirectSolver, SymmetryClass};
 use crate::method::{Method, hybrid};
-use crate::sparse::iterate::{Advance, Problem};
+use crate::sparse::iterate::{MethodStep, Problem};
 use crate::sparse::system::LinearSystem;
 use crate::sparse::{kernel, residual};
-use crate::types::accuracy::{Accuracy, BoundKind, StatedBound};
+use crate::types::accuracy::{Accuracy, BoundKind, ErrorBound};
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Outcome, StopReason};
 
 /// Unknowns up to which a factorisation judges every iterated `x`: some milliseconds.
-const JUDGED_MAX: usize = 500;
+const MAX_VERIFIED_ORDER: usize = 500;
 
 /// The same limit for a matrix that may have eigenvalues near 0 which the iteration never meets.
-pub(crate) const SUSPECT_JUDGED_MAX: usize = 20_000;
+pub(crate) const MAX_SUSPECT_VERIFIED_ORDER: usize = 20_000;
 
-impl Engine {
+impl ColdSolve {
     /// What is known of `‖x* − x‖∞`: proven where `A` is strictly dominant by rows, else estimated, and none where
     /// no digit is certain. Where `A` leaves something open, `x*` is the solution next to `x`.
-    pub fn error_bound(&mut self) -> StatedBound {
+    pub fn error_bound(&mut self) -> ErrorBound {
         match &self.accuracy {
-            Some(known) => known.error_bound,
-            None => self.find_error_bound(),
+            Some(cached) => cached.error_bound,
+            None => self.compute_error_bound(),
         }
     }
 
     /// Returns the error bound at any stage. Before the solve has ended, only a proof is reliable.
-    pub(crate) fn current_error_bound(&mut self) -> StatedBound {
+    pub(crate) fn current_error_bound(&mut self) -> ErrorBound {
         match self.outcome {
             Some(_) if self.accuracy.is_none() => self.accuracy().error_bound,
             Some(_) => self.error_bound(),
             None => Some(self.error_bound())
                 .filter(|bound| bound.kind == BoundKind::Proven)
-                .unwrap_or(StatedBound::NONE),
+                .unwrap_or(ErrorBound::NONE),
         }
     }
 
     /// All that is known of how good `x` is.
     pub fn accuracy(&mut self) -> Accuracy {
-        if let Some(known) = &self.accuracy {
-            return known.clone();
+        if let Some(cached) = &self.accuracy {
+            return cached.clone();
         }
-        let found = self.find_accuracy();
+        let found = self.compute_accuracy();
         if self.outcome.is_some() {
             self.accuracy = Some(found.clone());
         }
         found
     }
 
-    fn find_accuracy(&mut self) -> Accuracy {
+    fn compute_accuracy(&mut self) -> Accuracy {
         let error_bound = self.error_bound();
         let sensitivity = match &self.method {
             // The factor is that of another matrix if a null space was pinned.
@@ -65,82 +65,82 @@ impl Engine {
             | Method::Gmres(_) => 0.0,
         };
         let error = error_bound.relative.unwrap_or(f64::INFINITY);
-        let certainty = Accuracy::accuracy_warning(error, sensitivity);
+        let warning = Accuracy::accuracy_warning(error, sensitivity);
         Accuracy {
             error_bound,
-            accuracy_warning: certainty
-                .filter(|_| self.inconsistency().is_none())
-                .map(str::to_owned),
+            accuracy_warning: warning.filter(|_| self.inconsistency().is_none()).map(str::to_owned),
             rounding_limited: self.attained_norm > self.choice.options.tolerance * self.rhs_norm,
             undetermined: self.undetermined().to_vec(),
             undetermined_omitted: self.undetermined_omitted,
         }
     }
 
-    fn find_error_bound(&mut self) -> StatedBound {
+    fn compute_error_bound(&mut self) -> ErrorBound {
         if self.inconsistency().is_some() || self.is_imbalance_unproven() {
-            return StatedBound::NONE;
+            return ErrorBound::NONE;
         }
         let x = self.solution().to_vec();
-        let size = kernel::max_abs(&x);
+        let x_norm = kernel::max_abs(&x);
         if self.rhs_norm == 0.0 {
-            return StatedBound::stated(BoundKind::Estimated, 0.0, size);
+            return ErrorBound::new(BoundKind::Estimated, 0.0, x_norm);
         }
         let is_strict = self.analysis().row_dominance.kind == DominanceKind::Strict;
         let proven = is_strict.then(|| proven_bound(self.system(), &x)).flatten();
-        let proven = proven.map(|proven| StatedBound::stated(BoundKind::Proven, proven, size));
+        let proven = proven.map(|proven| ErrorBound::new(BoundKind::Proven, proven, x_norm));
         let estimated = |error: Option<f64>| match error.filter(|error| error.is_finite()) {
-            Some(error) => StatedBound::stated(BoundKind::Estimated, error, size),
-            None => StatedBound::NONE,
+            Some(error) => ErrorBound::new(BoundKind::Estimated, error, x_norm),
+            None => ErrorBound::NONE,
         };
         match proven {
             Some(proven) if proven.is_tight() => proven,
             // A loose proof would cause a false alarm. Only a factorization is reliable enough to overrule it.
             Some(proven) => {
-                let error = self.error_by_refinement(x.len() <= SUSPECT_JUDGED_MAX);
-                Some(estimated(error)).filter(|it| it.is_tight()).unwrap_or(proven)
+                let error = self.error_from_refinement(x.len() <= MAX_SUSPECT_VERIFIED_ORDER);
+                Some(estimated(error)).filter(|bound| bound.is_tight()).unwrap_or(proven)
             }
             None => estimated(self.estimated_error()),
         }
     }
 }
 
-impl Engine {
+impl ColdSolve {
     /// Estimates the error by a factorization where that is cheap or the iteration cannot be trusted, and otherwise from
     /// the history of the iteration.
     fn estimated_error(&mut self) -> Option<f64> {
         if let Method::Direct(direct) = &self.method {
             // The guess may have solved the system.
-            return if direct.is_set_up() {
-                self.error_by_refinement(false)
+            return if direct.is_ready() {
+                self.error_from_refinement(false)
             } else {
-                self.error_by_course()
+                self.error_from_history()
             };
         }
         let hidden = hidden_error(&self.problem(), &self.iterate);
-        let may_hide =
+        let may_hide_error =
             Accuracy::accuracy_warning(hidden / kernel::max_abs(&self.iterate.x), 0.0).is_some();
         let is_solved = matches!(self.outcome, Some(Outcome::Converged { .. }));
-        let is_suspect = self.analysis.h_matrix_without_growth().is_none();
-        let order_max = if is_suspect && is_solved { SUSPECT_JUDGED_MAX } else { JUDGED_MAX };
-        let judged =
-            self.error_by_refinement(self.system().order() <= order_max || (is_solved && may_hide));
+        let is_suspect = self.analysis.stable_h_matrix_proof().is_none();
+        let max_order =
+            if is_suspect && is_solved { MAX_SUSPECT_VERIFIED_ORDER } else { MAX_VERIFIED_ORDER };
+        let verified = self.error_from_refinement(
+            self.system().order() <= max_order || (is_solved && may_hide_error),
+        );
         if matches!(self.outcome, Some(Outcome::Stopped(_))) {
             // An iteration that has failed may not have seen the slow modes at all.
-            return judged;
+            return verified;
         }
-        judged.or_else(|| Some(self.error_by_course()?.max(self.scaling.unscale_x(hidden))))
+        verified.or_else(|| Some(self.error_from_history()?.max(self.scaling.unscale_x(hidden))))
     }
 
     /// The error according to the refinement of a direct solve. After an iterative solve, that needs a factorization.
-    fn error_by_refinement(&mut self, may_factorize: bool) -> Option<f64> {
+    fn error_from_refinement(&mut self, may_factorize: bool) -> Option<f64> {
         match &self.method {
             Method::Direct(direct) => {
-                let error = direct.error(kernel::max_abs(&self.iterate.x));
+                let error = direct.error_estimate(kernel::max_abs(&self.iterate.x));
                 error.map(|error| self.scaling.unscale_x(error))
             }
             _ if may_factorize => {
-                let (error, inverse_norm) = self.error_by_factor()?;
+                let (error, inverse_norm) = self.error_from_factorization()?;
                 self.inverse_norm = inverse_norm;
                 Some(error)
             }
@@ -150,30 +150,35 @@ impl Engine {
 
     /// How far an iterated `x` is from what a factorisation makes of it; none where that takes long, for singular
     /// systems, and before the end. Also returns an estimate of `‖A⁻¹‖`.
-    fn error_by_factor(&self) -> Option<(f64, f64)> {
+    fn error_from_factorization(&self) -> Option<(f64, f64)> {
         if self.outcome.is_none() || !self.undetermined().is_empty() {
             return None;
         }
-        // Reading a bound must complete after a cancellation too. `flops_max` limits the time.
-        let never = CancelToken::new();
-        let problem = Problem { unwanted: &never, ..self.problem() };
-        let flops_max = hybrid::direct_flops_max(&self.analysis);
-        let mut direct =
-            Direct::new(Shape::General, self.choice.options.max_memory_bytes, flops_max);
-        direct.take_as_regular();
+        // Reading a bound must complete after a cancellation too. `max_flops` limits the time.
+        let never_cancelled = CancelToken::new();
+        let problem = Problem { cancel: &never_cancelled, ..self.problem() };
+        let max_flops = hybrid::max_direct_flops(&self.analysis);
+        let mut direct = DirectSolver::new(
+            SymmetryClass::General,
+            self.choice.options.max_memory_bytes,
+            max_flops,
+        );
+        direct.assume_nonsingular();
         let mut refined = self.iterate.clone();
         residual::measure_accurately(&problem, &mut refined);
         while !direct.has_refined() {
             match direct.step(&problem, &mut refined) {
-                Advance::Prepared(_) | Advance::Iterated(_) => {}
-                Advance::Failed(StopReason::PrecisionLimit { .. }) => break,
-                Advance::Failed(_) | Advance::Unaffordable(_) => return None,
+                MethodStep::Prepared(_) | MethodStep::Iterated(_) => {}
+                MethodStep::Failed(StopReason::PrecisionLimit { .. }) => break,
+                MethodStep::Failed(_) | MethodStep::TooExpensive(_) => return None,
             }
         }
-        let moved = self.iterate.x.iter().zip(&refined.x).map(|(x, refined)| (x - refined).abs());
+        let corrections =
+            self.iterate.x.iter().zip(&refined.x).map(|(x, refined)| (x - refined).abs());
         // A factor that leaves no digit certain leaves none here.
-        let left = direct.error(kernel::max_abs(&refined.x)).unwrap_or(f64::INFINITY);
-        let error = self.scaling.unscale_x(moved.fold(0.0, f64::max) + left);
+        let remaining_error =
+            direct.error_estimate(kernel::max_abs(&refined.x)).unwrap_or(f64::INFINITY);
+        let error = self.scaling.unscale_x(corrections.fold(0.0, f64::max) + remaining_error);
         Some((error, direct.inverse_norm(problem.order())))
     }
 }
@@ -181,7 +186,8 @@ impl Engine {
 /// Where `A` is strictly dominant by rows: `v = 1` is a witness just then, and the largest quotient bounds every
 /// entry.
 fn proven_bound(system: &LinearSystem, x: &[f64]) -> Option<f64> {
-    let witness = Witness::prove(system.rows(), vec![1.0; x.len()]).ok()?;
-    let bound = ErrorBound::new(&witness, system.rows(), system.rhs(), x).quotient_max();
+    let scaling_vector = ScalingVector::verify(system.rows(), vec![1.0; x.len()]).ok()?;
+    let bound =
+        ComponentwiseBound::new(&scaling_vector, system.rows(), system.rhs(), x).quotient_max();
     bound.is_finite().then_some(bound)
 }

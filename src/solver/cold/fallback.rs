@@ -1,7 +1,7 @@
 //! The direct fallback of `hybrid`: when an iterative method stalls, is slow or reaches the rounding floor, a
 //! factorization is tried once. If it is too expensive, the iterative methods continue.
 
-use crate::cold::Engine;
+use crate::cold::ColdSolve;
 use crate::method::hybrid;
 use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Step, StopReason};
@@ -10,29 +10,30 @@ use crate::types::outcome::{Step, StopReason};
 const SLOW_ITERATIONS: u64 = 1_000;
 
 /// Fewer iterations than this are never slow: a caller who sets a low limit wants only that much work.
-const SLOW_ITERATIONS_MIN: u64 = 100;
+const MIN_SLOW_ITERATIONS: u64 = 100;
 
-impl Engine {
+impl ColdSolve {
     /// Whether a factorization may still replace the current method.
     pub(super) fn may_fall_back(&self) -> bool {
         self.choice.options.method == MethodName::Hybrid
             && !self.choice.is_direct()
             && !self.has_tried_fallback
-            && self.factorisation_failed.is_none()
+            && self.factorization_failure.is_none()
     }
 
     /// Switches to a factorization if the iteration has taken too long.
     pub(super) fn fall_back_if_slow(&mut self) -> Option<Step> {
-        let slow = SLOW_ITERATIONS.min(self.choice.options.max_iterations / 2);
-        if slow < SLOW_ITERATIONS_MIN || self.iteration < slow || !self.may_fall_back() {
+        let slow_after = SLOW_ITERATIONS.min(self.choice.options.max_iterations / 2);
+        if slow_after < MIN_SLOW_ITERATIONS || self.iteration < slow_after || !self.may_fall_back()
+        {
             return None;
         }
-        if self.aim < 1.0 {
+        if self.target_factor < 1.0 {
             // The tolerance itself may be met already.
-            self.aim = 1.0;
+            self.target_factor = 1.0;
             return None;
         }
-        self.settle();
+        self.sync_iterate();
         self.restore_best();
         let evidence = format!("no convergence after {} iterations", self.iteration);
         Some(self.fall_back(evidence, None))
@@ -45,22 +46,22 @@ impl Engine {
         let is_at_floor = matches!(cause, Some(StopReason::PrecisionLimit { .. }));
         if cause.is_none()
             || is_at_floor
-            || hybrid::certain(analysis, &choice.candidate, &choice.options)
+            || hybrid::is_convergence_guaranteed(analysis, &choice.candidate, &choice.options)
         {
             choice.candidates.push_front(choice.candidate.clone());
         }
-        let (reason, flops_max) = match is_at_floor {
+        let (reason, max_flops) = match is_at_floor {
             // The iterate is already acceptable, so only a cheap factorization is worth its extra digits.
             true => (
                 "extra-precise refinement is more accurate at the rounding floor",
-                hybrid::direct_flops_max(analysis),
+                hybrid::max_direct_flops(analysis),
             ),
             false => {
-                ("the iterative method converges too slowly", hybrid::fallback_flops_max(analysis))
+                ("the iterative method converges too slowly", hybrid::max_fallback_flops(analysis))
             }
         };
         let none = PreconditionerName::None;
-        let direct = hybrid::candidate(analysis, MethodName::Direct, none, reason, flops_max);
-        self.switch(direct, evidence, cause)
+        let direct = hybrid::candidate(analysis, MethodName::Direct, none, reason, max_flops);
+        self.switch_method(direct, evidence, cause)
     }
 }

@@ -1,9 +1,9 @@
 //! A solve taken apart, for whoever goes on with its system: a live engine.
 
 use crate::analysis::Analysis;
-use crate::cold::Engine;
+use crate::cold::ColdSolve;
 use crate::method::Method;
-use crate::method::choice::Choice;
+use crate::method::choice::MethodChoice;
 use crate::sparse::system::LinearSystem;
 use crate::types::cancel::CancelToken;
 
@@ -11,32 +11,32 @@ use crate::types::cancel::CancelToken;
 pub(crate) struct Handover {
     pub system: LinearSystem,
     pub analysis: Analysis,
-    pub choice: Choice,
+    pub choice: MethodChoice,
     /// With the preconditioner or factor that it has.
     pub method: Method,
     /// A set-up of the method is being made apart.
-    pub is_set_up_out: bool,
+    pub is_awaiting_setup: bool,
     pub generation: u64,
     /// Length n, finite.
     pub x: Vec<f64>,
     pub iteration: u64,
-    pub unwanted: CancelToken,
+    pub cancel: CancelToken,
 }
 
-impl Engine {
+impl ColdSolve {
     /// Whether system and solve are in the caller's own scale, as a [`Handover`] must be.
     pub(crate) fn is_unscaled(&self) -> bool {
         self.scaled.is_none()
     }
 
     /// Takes the solve apart, in whatever state it is. One product, and some solves where the matrix is singular.
-    pub(crate) fn hand_over(mut self) -> Handover {
+    pub(crate) fn into_handover(mut self) -> Handover {
         if self.outcome.is_none() {
-            self.settle();
+            self.sync_iterate();
             self.restore_best();
-            let unwanted = std::mem::take(&mut self.unwanted);
-            self.let_go().expect("it is wanted");
-            self.unwanted = unwanted;
+            let cancel = std::mem::take(&mut self.cancel);
+            self.release_pins().expect("it is wanted");
+            self.cancel = cancel;
         }
         let mut x = std::mem::take(&mut self.iterate.x);
         if x.iter().any(|x| !x.is_finite()) {
@@ -44,7 +44,7 @@ impl Engine {
         }
         self.method.restart();
         Handover {
-            is_set_up_out: self.waits_for_set_up(),
+            is_awaiting_setup: self.is_awaiting_setup(),
             generation: self.generation,
             system: self.system,
             analysis: self.analysis,
@@ -52,7 +52,7 @@ impl Engine {
             method: self.method,
             x,
             iteration: self.iteration,
-            unwanted: self.unwanted,
+            cancel: self.cancel,
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::sparse::system::Rows;
 
 /// Magnitudes up to here and down to its inverse are left alone; the square of a product of both
 /// stays far from the ends of f64.
-const ORDINARY_EXPONENT_MAX: i32 = 100;
+const MAX_UNSCALED_EXPONENT: i32 = 100;
 
 /// `Â = A 2⁻ᵃ` and `b̂ = b 2⁻ᵇ`, so that `Â x̂ = b̂` has `x = x̂ 2ᵇ⁻ᵃ` and `r = r̂ 2ᵇ`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl Scaling {
     pub const NONE: Self = Self { matrix_exponent: 0, rhs_exponent: 0 };
 
     /// The scaling a system needs. O(nnz).
-    pub fn of(rows: Rows, rhs: &[f64]) -> Self {
+    pub fn for_system(rows: Rows, rhs: &[f64]) -> Self {
         Self { matrix_exponent: exponent(rows.values), rhs_exponent: exponent(rhs) }
     }
 
@@ -36,7 +36,7 @@ impl Scaling {
             return None;
         }
         let scaled =
-            |values: &[f64], exponent| values.iter().map(|v| times_power(*v, exponent)).collect();
+            |values: &[f64], exponent| values.iter().map(|v| ldexp(*v, exponent)).collect();
         Some(ScaledArrays {
             values: scaled(rows.values, -self.matrix_exponent),
             rhs: scaled(rhs, -self.rhs_exponent),
@@ -45,17 +45,17 @@ impl Scaling {
 
     /// `x̂` from `x`. The true entry may lie outside f64: the result is then infinite or zero.
     pub fn scale_x(self, x: f64) -> f64 {
-        times_power(x, self.matrix_exponent - self.rhs_exponent)
+        ldexp(x, self.matrix_exponent - self.rhs_exponent)
     }
 
     /// `x` from `x̂`, infinite when it exceeds f64.
     pub fn unscale_x(self, x: f64) -> f64 {
-        times_power(x, self.rhs_exponent - self.matrix_exponent)
+        ldexp(x, self.rhs_exponent - self.matrix_exponent)
     }
 
     /// `‖r‖` from `‖r̂‖`, saturating at the largest f64.
     pub fn unscale_norm(self, norm: f64) -> f64 {
-        times_power(norm, self.rhs_exponent).min(f64::MAX)
+        ldexp(norm, self.rhs_exponent).min(f64::MAX)
     }
 }
 
@@ -66,11 +66,11 @@ fn exponent(values: &[f64]) -> i32 {
         return 0;
     }
     let exponent = largest.log2() as i32;
-    if exponent.abs() > ORDINARY_EXPONENT_MAX { exponent } else { 0 }
+    if exponent.abs() > MAX_UNSCALED_EXPONENT { exponent } else { 0 }
 }
 
 /// `value · 2^exponent` without overflow on the way.
-fn times_power(value: f64, exponent: i32) -> f64 {
+fn ldexp(value: f64, exponent: i32) -> f64 {
     let half = exponent / 2;
     let rest = exponent - half;
     value
@@ -85,13 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn powers_of_two_are_exact_to_the_ends_of_the_range() {
+    fn ldexp_is_exact_across_the_f64_range() {
         for exponent in [-2_000, -1_000, -333, 0, 1, 333, 1_000] {
-            let back = times_power(times_power(1.5, exponent / 2), -(exponent / 2));
-            assert_eq!(back, 1.5, "{exponent}");
+            let round_trip = ldexp(ldexp(1.5, exponent / 2), -(exponent / 2));
+            assert_eq!(round_trip, 1.5, "{exponent}");
         }
-        assert_eq!(times_power(1.0, 1_023), 2.0_f64.powi(1_023));
-        assert_eq!(times_power(1.0, 2_000), f64::INFINITY);
-        assert_eq!(times_power(1.0, -3_000), 0.0);
+        assert_eq!(ldexp(1.0, 1_023), 2.0_f64.powi(1_023));
+        assert_eq!(ldexp(1.0, 2_000), f64::INFINITY);
+        assert_eq!(ldexp(1.0, -3_000), 0.0);
     }
 }

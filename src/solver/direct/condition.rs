@@ -1,13 +1,13 @@
 //! Estimates of the conditioning of a matrix, from its factorization.
 
 use super::factor::Factor;
-use super::{columns, dependence, refinement};
+use super::{refinement, singularity, to_columns};
 use crate::sparse::iterate::Problem;
 use crate::sparse::system::Rows;
-use crate::sparse::{kernel, solved};
+use crate::sparse::{convergence, kernel};
 
 /// Steps of Hager's method. It nearly always converges in two.
-const STEPS_MAX: usize = 4;
+const MAX_STEPS: usize = 4;
 
 /// Estimates `‖|A⁻¹| (|A| |x| + |b|)‖∞ / ‖x‖∞`, Skeel's condition number, from below as LAPACK's `xGERFS` does.
 ///
@@ -15,32 +15,32 @@ const STEPS_MAX: usize = 4;
 /// change it either. Each step costs two refined solves.
 ///
 /// Source: Skeel 1979; Hager 1984; Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed., Algorithm 15.1.
-pub(super) fn skeel(problem: &Problem, factor: &Factor, x: &[f64]) -> f64 {
+pub(super) fn skeel_condition(problem: &Problem, factor: &Factor, x: &[f64]) -> f64 {
     let n = x.len();
     let weight = |row: usize| {
         let products = problem.rows.entries(row).map(|(col, a)| (a * x[col as usize]).abs());
         products.sum::<f64>() + problem.rhs[row].abs()
     };
     let weights: Vec<f64> = (0..n).map(weight).collect();
-    let transposed = columns(problem.rows);
-    let transposed = Problem { rows: Rows::of(&transposed), ..*problem };
+    let transposed = to_columns(problem.rows);
+    let transposed = Problem { rows: Rows::from_matrix(&transposed), ..*problem };
     let (mut selector, mut estimate) = (vec![1.0; n], 0.0);
-    for _ in 0..STEPS_MAX {
+    for _ in 0..MAX_STEPS {
         let inverse_row =
-            refinement::solution(|r| factor.solve_transposed(r), &transposed, &selector);
+            refinement::solve_refined(|r| factor.solve_transposed(r), &transposed, &selector);
         let signed: Vec<f64> =
             weights.iter().zip(&inverse_row).map(|(weight, it)| weight.copysign(*it)).collect();
-        let change = refinement::solution(|r| factor.solve(r), problem, &signed);
-        if change.iter().any(|it| !it.is_finite()) {
+        let perturbation = refinement::solve_refined(|r| factor.solve(r), problem, &signed);
+        if perturbation.iter().any(|it| !it.is_finite()) {
             return f64::INFINITY;
         }
-        let largest = kernel::max_abs(&change);
+        let largest = kernel::max_abs(&perturbation);
         if largest <= estimate {
             break;
         }
         estimate = largest;
-        selector = change.iter().map(|_| 0.0).collect();
-        let row = change.iter().position(|it| it.abs() == largest);
+        selector = perturbation.iter().map(|_| 0.0).collect();
+        let row = perturbation.iter().position(|it| it.abs() == largest);
         selector[row.expect("one entry is the largest")] = 1.0;
     }
     estimate / kernel::max_abs(x).max(f64::MIN_POSITIVE)
@@ -50,8 +50,8 @@ pub(super) fn skeel(problem: &Problem, factor: &Factor, x: &[f64]) -> f64 {
 ///
 /// This is how much `A⁻¹` amplifies a residual without structure, such as rounding errors. The response to a particular
 /// `b` can be smaller by any factor.
-pub(crate) fn inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])) -> f64 {
-    let mut probe = dependence::probe(order);
+pub(crate) fn estimate_inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])) -> f64 {
+    let mut probe = singularity::random_probe(order);
     let norm = kernel::norm2(&probe);
     solve(&mut probe);
     if probe.iter().all(|it| it.is_finite()) { kernel::max_abs(&probe) / norm } else { f64::MAX }
@@ -64,7 +64,7 @@ pub(crate) fn inverse_norm(order: usize, solve: impl FnOnce(&mut [f64])) -> f64 
 pub(super) fn is_backward_stable(problem: &Problem, factor: &Factor) -> bool {
     let rows = problem.rows;
     let mut rhs = vec![0.0; rows.count()];
-    rows.product(&dependence::probe(rows.count()), &mut rhs);
+    rows.product(&singularity::random_probe(rows.count()), &mut rhs);
     let mut z = rhs.clone();
     factor.solve(&mut z);
     let limit = f64::EPSILON.sqrt() * kernel::max_abs(&z);
@@ -73,6 +73,6 @@ pub(super) fn is_backward_stable(problem: &Problem, factor: &Factor) -> bool {
     // The norm of a row is at least its entry of `rhs`, so it rarely has to be computed.
     (rhs.iter().zip(product).enumerate()).all(|(row, (rhs, product))| {
         let residual = (rhs - product).abs();
-        residual <= limit * rhs.abs() || residual <= limit * solved::row_norm(rows, row)
+        residual <= limit * rhs.abs() || residual <= limit * convergence::row_norm(rows, row)
     })
 }

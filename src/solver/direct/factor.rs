@@ -7,9 +7,9 @@ use faer::sparse::linalg::cholesky::{LdltRef, LltRef, SymbolicCholesky};
 use faer::sparse::linalg::lu::{LuRef, NumericLu, SymbolicLu};
 use faer::{Conj, MatMut, Par};
 
-use super::Symmetric;
-use crate::direct::fill::Fill;
-use crate::direct::stoppable::{Stoppable, look_around};
+use super::CholeskyKind;
+use crate::direct::cancellable::{CancellableF64, check_cancelled};
+use crate::direct::fill::FillEstimate;
 use crate::types::outcome::Work;
 
 #[derive(Debug)]
@@ -17,41 +17,43 @@ pub(super) enum Factor {
     Symmetric {
         symbolic: Arc<SymbolicCholesky<u32>>,
         values: Vec<f64>,
-        kind: Symmetric,
-        fill: Fill,
+        kind: CholeskyKind,
+        fill: FillEstimate,
     },
     General {
         symbolic: Arc<SymbolicLu<u32>>,
-        numeric: Box<NumericLu<u32, Stoppable>>,
-        fill: Fill,
+        numeric: Box<NumericLu<u32, CancellableF64>>,
+        fill: FillEstimate,
     },
 }
 
 impl Factor {
     /// Overwrites `r` with `A⁻¹ r`.
     pub fn solve(&self, r: &mut [f64]) {
-        look_around();
+        check_cancelled();
         let n = r.len();
-        if self.has_pieces(n) {
-            return self.solve_with_pieces(r, Self::solve);
+        if self.is_stretched(n) {
+            return self.solve_stretched(r, Self::solve);
         }
-        let r = MatMut::from_column_major_slice_mut(Stoppable::of_mut(r), n, 1);
+        let r = MatMut::from_column_major_slice_mut(CancellableF64::from_mut_slice(r), n, 1);
         let par = Par::Seq;
         match self {
             Self::Symmetric { symbolic, values, kind, .. } => {
                 let mut memory =
-                    MemBuffer::new(symbolic.solve_in_place_scratch::<Stoppable>(1, par));
+                    MemBuffer::new(symbolic.solve_in_place_scratch::<CancellableF64>(1, par));
                 let stack = MemStack::new(&mut memory);
                 match kind {
-                    Symmetric::Llt => LltRef::new(symbolic, Stoppable::of(values))
+                    CholeskyKind::Llt => LltRef::new(symbolic, CancellableF64::from_slice(values))
                         .solve_in_place_with_conj(Conj::No, r, par, stack),
-                    Symmetric::Ldlt => LdltRef::new(symbolic, Stoppable::of(values))
-                        .solve_in_place_with_conj(Conj::No, r, par, stack),
+                    CholeskyKind::Ldlt => {
+                        LdltRef::new(symbolic, CancellableF64::from_slice(values))
+                            .solve_in_place_with_conj(Conj::No, r, par, stack)
+                    }
                 }
             }
             Self::General { symbolic, numeric, .. } => {
                 let mut memory =
-                    MemBuffer::new(symbolic.solve_in_place_scratch::<Stoppable>(1, par));
+                    MemBuffer::new(symbolic.solve_in_place_scratch::<CancellableF64>(1, par));
                 let stack = MemStack::new(&mut memory);
                 LuRef::new_unchecked(symbolic, numeric).solve_in_place_with_conj(
                     Conj::No,
@@ -66,14 +68,14 @@ impl Factor {
     /// Overwrites `r` with `A⁻ᵀ r`.
     pub fn solve_transposed(&self, r: &mut [f64]) {
         let Self::General { symbolic, numeric, .. } = self else { return self.solve(r) };
-        look_around();
+        check_cancelled();
         let n = r.len();
-        if self.has_pieces(n) {
-            return self.solve_with_pieces(r, Self::solve_transposed);
+        if self.is_stretched(n) {
+            return self.solve_stretched(r, Self::solve_transposed);
         }
-        let r = MatMut::from_column_major_slice_mut(Stoppable::of_mut(r), n, 1);
+        let r = MatMut::from_column_major_slice_mut(CancellableF64::from_mut_slice(r), n, 1);
         let par = Par::Seq;
-        let scratch = symbolic.solve_transpose_in_place_scratch::<Stoppable>(1, par);
+        let scratch = symbolic.solve_transpose_in_place_scratch::<CancellableF64>(1, par);
         let mut memory = MemBuffer::new(scratch);
         let stack = MemStack::new(&mut memory);
         let factor = LuRef::new_unchecked(symbolic, numeric);
@@ -81,12 +83,12 @@ impl Factor {
     }
 
     /// Whether dense rows of the matrix of order `n` were cut.
-    fn has_pieces(&self, n: usize) -> bool {
+    fn is_stretched(&self, n: usize) -> bool {
         matches!(self, Self::General { symbolic, .. } if symbolic.nrows() > n)
     }
 
     /// Solves the stretched system for `(r, 0)` and keeps its first n unknowns.
-    fn solve_with_pieces(&self, r: &mut [f64], solve: fn(&Self, &mut [f64])) {
+    fn solve_stretched(&self, r: &mut [f64], solve: fn(&Self, &mut [f64])) {
         let Self::General { symbolic, .. } = self else { return };
         let mut stretched = r.to_vec();
         stretched.resize(symbolic.nrows(), 0.0);

@@ -28,7 +28,7 @@ const LU_SCRATCH_ENTRY_BYTES: f64 = 32.0;
 /// What a factorisation will need. For Cholesky it is exact; for LU entries and operations are bounds
 /// over all pivot choices, and bytes are what was measured for so many entries, rounded up.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Fill {
+pub(crate) struct FillEstimate {
     /// Entries of the factors. A float, because a bound for LU can exceed every integer type.
     pub entries: f64,
     /// Additions and multiplications of the numeric phase.
@@ -39,27 +39,27 @@ pub(crate) struct Fill {
     pub peak_bytes: u64,
 }
 
-impl Fill {
+impl FillEstimate {
     /// Counts from the columns of the symbolic factor. O(n + supernodes).
-    pub fn of_cholesky(symbolic: &SymbolicCholesky<u32>, scratch_bytes: u64) -> Self {
+    pub fn for_cholesky(symbolic: &SymbolicCholesky<u32>, scratch_bytes: u64) -> Self {
         let (mut entries, mut flops, mut indices) = (0.0, 0.0, 0_u64);
-        let mut column = |count: f64| {
+        let mut add_column = |count: f64| {
             entries += count;
             flops += count * count;
         };
         match symbolic.raw() {
             SymbolicCholeskyRaw::Simplicial(simplicial) => {
                 for pair in simplicial.col_ptr().windows(2) {
-                    column(f64::from(pair[1] - pair[0]));
+                    add_column(f64::from(pair[1] - pair[0]));
                 }
                 indices += simplicial.row_idx().len() as u64;
             }
             SymbolicCholeskyRaw::Supernodal(supernodal) => {
-                for number in 0..supernodal.n_supernodes() {
-                    let width =
-                        supernodal.supernode_end()[number] - supernodal.supernode_begin()[number];
-                    let below = supernodal.supernode(number).pattern().len() as f64;
-                    (1..=width).for_each(|own| column(f64::from(own) + below));
+                for supernode in 0..supernodal.n_supernodes() {
+                    let width = supernodal.supernode_end()[supernode]
+                        - supernodal.supernode_begin()[supernode];
+                    let below = supernodal.supernode(supernode).pattern().len() as f64;
+                    (1..=width).for_each(|i| add_column(f64::from(i) + below));
                 }
                 indices += supernodal.row_idx().len() as u64;
             }
@@ -72,7 +72,7 @@ impl Fill {
 
     /// Bounds for LU with partial pivoting from the Cholesky factor of `AᵀA`, whose pattern holds that
     /// of `U` (George and Ng 1985). `rows` and `columns` are the patterns of `Aᵀ` and `A` by columns.
-    pub fn of_lu(
+    pub fn for_lu(
         rows: SymbolicSparseColMatRef<'_, u32>,
         columns: SymbolicSparseColMatRef<'_, u32>,
         order: PermRef<'_, u32>,
@@ -143,7 +143,7 @@ fn lu_column_counts(
 
 /// Whether elimination in the given order fills nothing in, as with chains, blocks and full bands: no other order is
 /// better. For a symmetric pattern. O(nnz), and less where something is filled in.
-pub(crate) fn is_empty(rows: Rows) -> bool {
+pub(crate) fn has_no_fill(rows: Rows) -> bool {
     let above = |row: usize| {
         let cols = rows.cols(row);
         &cols[cols.partition_point(|&col| col as usize <= row)..]
@@ -151,8 +151,8 @@ pub(crate) fn is_empty(rows: Rows) -> bool {
     (0..rows.count()).all(|row| match above(row) {
         [] => true,
         [next, others @ ..] => {
-            let mut known = above(*next as usize).iter();
-            others.iter().all(|other| known.any(|col| col == other))
+            let mut next_cols = above(*next as usize).iter();
+            others.iter().all(|other| next_cols.any(|col| col == other))
         }
     })
 }
@@ -168,11 +168,11 @@ pub(crate) fn negative_pivots(symbolic: &SymbolicCholesky<u32>, values: &[f64]) 
         SymbolicCholeskyRaw::Supernodal(supernodal) => {
             let widths = supernodal.supernode_begin().iter().zip(supernodal.supernode_end());
             let starts = supernodal.col_ptr_for_val();
-            let blocks = widths.enumerate().map(|(number, (begin, end))| {
+            let blocks = widths.enumerate().map(|(supernode, (begin, end))| {
                 let width = (end - begin) as usize;
-                let height = width + supernodal.supernode(number).pattern().len();
-                let first = starts[number] as usize;
-                (0..width).filter(|own| values[first + own * (height + 1)] < 0.0).count()
+                let height = width + supernodal.supernode(supernode).pattern().len();
+                let first = starts[supernode] as usize;
+                (0..width).filter(|i| values[first + i * (height + 1)] < 0.0).count()
             });
             blocks.sum()
         }
@@ -185,8 +185,8 @@ mod tests {
     use crate::gallery;
 
     #[test]
-    fn a_chain_fills_nothing_in_and_a_grid_does() {
-        assert!(is_empty(gallery::resistor_graph(100, 100, 1).unwrap().rows()));
-        assert!(!is_empty(gallery::poisson_2d(3, 1).unwrap().rows()));
+    fn chain_has_no_fill_but_grid_does() {
+        assert!(has_no_fill(gallery::resistor_graph(100, 100, 1).unwrap().rows()));
+        assert!(!has_no_fill(gallery::poisson_2d(3, 1).unwrap().rows()));
     }
 }

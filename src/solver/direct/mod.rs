@@ -6,14 +6,14 @@
 //! refinement shows that it is not accurate, LU with partial pivoting takes over. Factorisations run on
 //! one thread: faer's parallel products split by thread count, which would change the last bits.
 
+pub(crate) mod cancellable;
 mod condition;
-mod dependence;
 mod factor;
 pub(crate) mod fill;
 pub(crate) mod null_space;
 mod refinement;
 pub(crate) mod separator;
-pub(crate) mod stoppable;
+mod singularity;
 pub(crate) mod stretching;
 pub mod updatable;
 
@@ -30,22 +30,22 @@ use faer::sparse::linalg::lu::{LuSymbolicParams, NumericLu, SymbolicLu, factoriz
 use faer::sparse::{SparseColMatRef, SymbolicSparseColMatRef};
 use faer::{Par, Side};
 
-use crate::direct::fill::Fill;
-use crate::direct::stoppable::{Stoppable, unless_unwanted};
-use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::direct::cancellable::{CancellableF64, run_cancellable};
+use crate::direct::fill::FillEstimate;
+use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::system::{CsrMatrix, Rows};
 use crate::sparse::{assembly, kernel, residual};
 use crate::types::outcome::{Preparation, StopReason, Work};
 
-pub(crate) use condition::inverse_norm;
-pub(crate) use dependence::Pin;
-use dependence::{Dependence, Question};
+pub(crate) use condition::estimate_inverse_norm;
 use factor::Factor;
 use refinement::Refinement;
+pub(crate) use singularity::Pin;
+use singularity::{CheckOptions, Singularity};
 
 /// What the analysis knows about the matrix that decides the factorisation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum SymmetryClass {
     /// Symmetric with a positive diagonal: may be positive definite.
     SymmetricPositiveDiagonal,
     Symmetric,
@@ -63,25 +63,25 @@ pub(crate) enum Shape {
 /// a change of its entries within their rounding makes `A` singular ([`take_pins`](Self::take_pins) then tells
 /// how to go on), [`StopReason::PrecisionLimit`] when no `x` in 64 bits meets the tolerance.
 #[derive(Debug)]
-pub(crate) struct Direct {
-    shape: Shape,
+pub(crate) struct DirectSolver {
+    symmetry: SymmetryClass,
     max_memory_bytes: u64,
     /// Refuse to factorise above this; infinite when nothing else is left to try.
-    flops_max: f64,
+    max_flops: f64,
     phase: Phase,
     refinement: Refinement,
     /// Whether `x` is its own, and no longer the guess.
     has_solved: bool,
-    shaking: Shaking,
+    perturbation: Perturbation,
     /// By which part of itself some `x` changes when the entries of `A` are rounded; none before the factor was asked.
     worst_sensitivity: Option<f64>,
     pins: Option<Vec<Pin>>,
     is_symmetric: bool,
-    is_taken_as_regular: bool,
+    assume_nonsingular: bool,
     /// Of the pattern that was ordered.
-    ordered: u64,
+    pattern_hash: u64,
     /// Entries have changed since they were factorised.
-    is_worn: bool,
+    is_stale: bool,
 }
 
 #[derive(Debug)]
@@ -89,137 +89,152 @@ enum Phase {
     Unordered,
     Symmetric {
         symbolic: Arc<SymbolicCholesky<u32>>,
-        fill: Fill,
-        kind: Symmetric,
+        fill: FillEstimate,
+        kind: CholeskyKind,
     },
     /// With the columns, where they were made for the ordering.
     General {
         matrix: Option<CsrMatrix>,
         symbolic: Arc<SymbolicLu<u32>>,
-        fill: Fill,
+        fill: FillEstimate,
     },
-    Factored(Factor),
+    Factorized(Factor),
 }
 
 /// Entries are moved a little before they are factorised, to find out in which ways the matrix is singular.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Shaking {
-    Never,
-    Now,
+enum Perturbation {
+    NotTried,
+    Active,
     /// It is not, as far as that told.
     Done,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Symmetric {
+enum CholeskyKind {
     Llt,
     Ldlt,
 }
 
-impl Direct {
-    pub fn new(shape: Shape, max_memory_bytes: u64, flops_max: f64) -> Self {
+impl DirectSolver {
+    pub fn new(symmetry: SymmetryClass, max_memory_bytes: u64, max_flops: f64) -> Self {
         Self {
-            shape,
+            symmetry,
             max_memory_bytes,
-            flops_max,
+            max_flops,
             phase: Phase::Unordered,
-            refinement: Refinement::BEGIN,
+            refinement: Refinement::INITIAL,
             has_solved: false,
-            shaking: Shaking::Never,
+            perturbation: Perturbation::NotTried,
             worst_sensitivity: None,
             pins: None,
-            is_symmetric: shape != Shape::General,
-            is_taken_as_regular: false,
-            ordered: 0,
-            is_worn: false,
+            is_symmetric: symmetry != SymmetryClass::General,
+            assume_nonsingular: false,
+            pattern_hash: 0,
+            is_stale: false,
         }
     }
 
     /// The same method for other numbers in the same pattern: its ordering stays. None where there is none to keep.
-    pub fn renewed(&self) -> Option<Self> {
+    pub fn reuse_ordering(&self) -> Option<Self> {
         let phase = match &self.phase {
-            Phase::Factored(Factor::Symmetric { symbolic, kind, fill, .. }) => {
+            Phase::Factorized(Factor::Symmetric { symbolic, kind, fill, .. }) => {
                 Phase::Symmetric { symbolic: Arc::clone(symbolic), fill: *fill, kind: *kind }
             }
-            Phase::Factored(Factor::General { symbolic, fill, .. }) => {
+            Phase::Factorized(Factor::General { symbolic, fill, .. }) => {
                 Phase::General { matrix: None, symbolic: Arc::clone(symbolic), fill: *fill }
             }
             Phase::Unordered | Phase::Symmetric { .. } | Phase::General { .. } => return None,
         };
-        let fresh = Self::new(self.shape, self.max_memory_bytes, self.flops_max);
-        Some(Self { phase, ordered: self.ordered, is_symmetric: self.is_symmetric, ..fresh })
+        let fresh = Self::new(self.symmetry, self.max_memory_bytes, self.max_flops);
+        Some(Self {
+            phase,
+            pattern_hash: self.pattern_hash,
+            is_symmetric: self.is_symmetric,
+            ..fresh
+        })
     }
 
     /// An entry changed, so that what the factor cannot do tells nothing about the matrix.
-    pub fn entry_changed(&mut self) {
-        self.is_worn = true;
+    pub fn mark_stale(&mut self) {
+        self.is_stale = true;
     }
 
     /// See [`Method::step`](super::Method::step).
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Advance {
+    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         match std::mem::replace(&mut self.phase, Phase::Unordered) {
-            Phase::Unordered => self.order(problem),
-            Phase::Symmetric { .. } | Phase::General { .. } if self.ordered != digest(problem) => {
-                self.order(problem)
+            Phase::Unordered => self.compute_ordering(problem),
+            Phase::Symmetric { .. } | Phase::General { .. }
+                if self.pattern_hash != pattern_hash(problem) =>
+            {
+                self.compute_ordering(problem)
             }
             Phase::Symmetric { symbolic, fill, kind } => {
-                self.factor_symmetric(problem, symbolic, fill, kind)
+                self.factorize_symmetric(problem, symbolic, fill, kind)
             }
             Phase::General { matrix, symbolic, fill } => {
                 let matrix = matrix.unwrap_or_else(|| {
-                    let stretched = stretching::without_dense_rows(problem.rows);
-                    columns(stretched.as_ref().map_or(problem.rows, Rows::of))
+                    let stretched = stretching::stretch_dense_rows(problem.rows);
+                    to_columns(stretched.as_ref().map_or(problem.rows, Rows::from_matrix))
                 });
-                self.factor_general(problem, &matrix, symbolic, fill)
+                self.factorize_general(problem, &matrix, symbolic, fill)
             }
-            Phase::Factored(factor) if self.is_shaken() => self.find_dependence(problem, factor),
-            Phase::Factored(factor) => self.refine(problem, iterate, factor),
+            Phase::Factorized(factor) if self.is_perturbed() => {
+                self.check_singularity(problem, factor)
+            }
+            Phase::Factorized(factor) => self.refine(problem, iterate, factor),
         }
     }
 
-    fn order(&mut self, problem: &Problem) -> Advance {
-        self.ordered = digest(problem);
-        let is_ordered = self.shape != Shape::General && fill::is_empty(problem.rows);
-        if !is_ordered && let Some(objection) = self.objection(problem.rows) {
-            return objection;
+    fn compute_ordering(&mut self, problem: &Problem) -> MethodStep {
+        self.pattern_hash = pattern_hash(problem);
+        let is_ordered = self.symmetry != SymmetryClass::General && fill::has_no_fill(problem.rows);
+        if !is_ordered && let Some(rejection) = self.check_front_size(problem.rows) {
+            return rejection;
         }
         // `Identity` would take entries below the diagonal for a second half of the matrix.
-        let given: Vec<u32> =
+        let identity: Vec<u32> =
             if is_ordered { (0..problem.order() as u32).collect() } else { vec![] };
-        let order = match is_ordered {
-            true => SymmetricOrdering::Custom(PermRef::new_checked(&given, &given, given.len())),
+        let compute_ordering = match is_ordered {
+            true => SymmetricOrdering::Custom(PermRef::new_checked(
+                &identity,
+                &identity,
+                identity.len(),
+            )),
             false => SymmetricOrdering::Amd,
         };
-        match self.shape {
-            Shape::General => self.order_general(problem),
-            Shape::Symmetric => self.order_symmetric(problem, order, Symmetric::Ldlt),
-            Shape::SymmetricPositiveDiagonal => {
-                self.order_symmetric(problem, order, Symmetric::Llt)
+        match self.symmetry {
+            SymmetryClass::General => self.order_general(problem),
+            SymmetryClass::Symmetric => {
+                self.order_symmetric(problem, compute_ordering, CholeskyKind::Ldlt)
+            }
+            SymmetryClass::SymmetricPositiveDiagonal => {
+                self.order_symmetric(problem, compute_ordering, CholeskyKind::Llt)
             }
         }
     }
 
     /// What a quick look at a large graph has against ordering it. Minimum degree takes minutes on graphs without
     /// separators, only to predict more than fits. Every ordering meets a dense block there.
-    fn objection(&self, rows: Rows) -> Option<Advance> {
-        if rows.count() < separator::ORDER_MIN {
+    fn check_front_size(&self, rows: Rows) -> Option<MethodStep> {
+        if rows.count() < separator::MIN_ORDER {
             return None;
         }
-        let width_max = (3.0 * self.flops_max / separator::FRONTS).cbrt();
-        let width = |enough| separator::quick_front(rows, enough) as f64;
-        if self.flops_max.is_finite() && width(width_max as usize) > width_max {
-            let sentence = "a factorisation would take too many operations".to_owned();
-            return Some(Advance::Unaffordable(sentence));
+        let max_width = (3.0 * self.max_flops / separator::FRONT_COST_FACTOR).cbrt();
+        let width = |cutoff| separator::estimate_front_fast(rows, cutoff) as f64;
+        if self.max_flops.is_finite() && width(max_width as usize) > max_width {
+            let reason = "a factorisation would take too many operations".to_owned();
+            return Some(MethodStep::TooExpensive(reason));
         }
-        let entry_bytes = match self.shape {
-            Shape::General => 8,
-            Shape::Symmetric | Shape::SymmetricPositiveDiagonal => 4,
+        let entry_bytes = match self.symmetry {
+            SymmetryClass::General => 8,
+            SymmetryClass::Symmetric | SymmetryClass::SymmetricPositiveDiagonal => 4,
         };
-        let enough = (self.max_memory_bytes / entry_bytes).isqrt() as usize;
-        if width_max <= enough as f64 {
+        let cutoff = (self.max_memory_bytes / entry_bytes).isqrt() as usize;
+        if max_width <= cutoff as f64 {
             return None;
         }
-        let needed_bytes = (separator::front(rows, enough) as u64).pow(2) * entry_bytes;
+        let needed_bytes = (separator::estimate_front(rows, cutoff) as u64).pow(2) * entry_bytes;
         (needed_bytes > self.max_memory_bytes).then(|| self.too_large(needed_bytes))
     }
 
@@ -227,8 +242,8 @@ impl Direct {
         &mut self,
         problem: &Problem,
         order: SymmetricOrdering<'_, u32>,
-        kind: Symmetric,
-    ) -> Advance {
+        kind: CholeskyKind,
+    ) -> MethodStep {
         let symbolic = match factorize_symbolic_cholesky(
             pattern(problem.rows),
             Side::Upper,
@@ -239,149 +254,165 @@ impl Direct {
             Err(_) => return self.too_large(u64::MAX),
         };
         let scratch = symmetric_scratch(&symbolic, kind);
-        let fill = Fill::of_cholesky(&symbolic, scratch.size_bytes() as u64);
+        let fill = FillEstimate::for_cholesky(&symbolic, scratch.size_bytes() as u64);
         let name = kind.name();
-        let advance = self.admit(problem, fill, name);
+        let advance = self.check_budgets(problem, fill, name);
         self.phase = Phase::Symmetric { symbolic: Arc::new(symbolic), fill, kind };
         advance
     }
 
-    fn order_general(&mut self, problem: &Problem) -> Advance {
-        let stretched = stretching::without_dense_rows(problem.rows);
-        let rows = stretched.as_ref().map_or(problem.rows, Rows::of);
+    fn order_general(&mut self, problem: &Problem) -> MethodStep {
+        let stretched = stretching::stretch_dense_rows(problem.rows);
+        let rows = stretched.as_ref().map_or(problem.rows, Rows::from_matrix);
         let n = rows.count();
-        let matrix = columns(rows);
-        let columns = pattern(Rows::of(&matrix));
+        let matrix = to_columns(rows);
+        let columns = pattern(Rows::from_matrix(&matrix));
         let Ok(symbolic) = factorize_symbolic_lu(columns, LuSymbolicParams::default()) else {
             return self.too_large(u64::MAX);
         };
-        let fill = Fill::of_lu(pattern(rows), columns, symbolic.col_perm(), n);
-        let advance = self.admit(problem, fill, "LU");
+        let fill = FillEstimate::for_lu(pattern(rows), columns, symbolic.col_perm(), n);
+        let advance = self.check_budgets(problem, fill, "LU");
         self.phase = Phase::General { matrix: Some(matrix), symbolic: Arc::new(symbolic), fill };
         advance
     }
 
     /// Compares the prediction with the budgets.
-    fn admit(&mut self, problem: &Problem, fill: Fill, name: &str) -> Advance {
+    fn check_budgets(&mut self, problem: &Problem, fill: FillEstimate, name: &str) -> MethodStep {
         if fill.peak_bytes > self.max_memory_bytes {
             return self.too_large(fill.peak_bytes);
         }
         let (entries, flops) = (fill.entries, fill.flops);
-        if flops > self.flops_max {
-            let sentence = format!(
+        if flops > self.max_flops {
+            let reason = format!(
                 "{name} would take {flops:.1e} operations and {entries:.1e} entries of fill"
             );
-            return Advance::Unaffordable(sentence);
+            return MethodStep::TooExpensive(reason);
         }
         let description =
             format!("ordering for {name}: at most {entries:.0} entries, {flops:.2e} operations");
-        Advance::Prepared(Preparation { description, work: ordering_work(problem) })
+        MethodStep::Prepared(Preparation { description, work: ordering_work(problem) })
     }
 
-    fn too_large(&self, needed_bytes: u64) -> Advance {
+    fn too_large(&self, needed_bytes: u64) -> MethodStep {
         let limit_bytes = self.max_memory_bytes;
-        Advance::Failed(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes })
+        MethodStep::Failed(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes })
     }
 
-    fn factor_symmetric(
+    fn factorize_symmetric(
         &mut self,
         problem: &Problem,
         symbolic: Arc<SymbolicCholesky<u32>>,
-        fill: Fill,
-        kind: Symmetric,
-    ) -> Advance {
+        fill: FillEstimate,
+        kind: CholeskyKind,
+    ) -> MethodStep {
         let mut values = vec![0.0; symbolic.len_val()];
-        let numbers = Stoppable::of(problem.rows.values);
-        let matrix = SparseColMatRef::new(pattern(problem.rows), numbers);
+        let scalars = CancellableF64::from_slice(problem.rows.values);
+        let matrix = SparseColMatRef::new(pattern(problem.rows), scalars);
         let mut memory = MemBuffer::new(symmetric_scratch(&symbolic, kind));
         let stack = MemStack::new(&mut memory);
         let (side, par) = (Side::Upper, Par::Seq);
-        let numbers = Stoppable::of_mut(&mut values);
-        let done = unless_unwanted(problem.unwanted, || match kind {
-            Symmetric::Llt => {
-                let regular = LltRegularization::default();
+        let scalars = CancellableF64::from_mut_slice(&mut values);
+        let result = run_cancellable(problem.cancel, || match kind {
+            CholeskyKind::Llt => {
+                let regularization = LltRegularization::default();
                 let params = Default::default();
                 symbolic
-                    .factorize_numeric_llt(numbers, matrix, side, regular, par, stack, params)
+                    .factorize_numeric_llt(
+                        scalars,
+                        matrix,
+                        side,
+                        regularization,
+                        par,
+                        stack,
+                        params,
+                    )
                     .map(drop)
                     .map_err(|_| "LLᵀ met a pivot that is not positive: A is not positive definite")
             }
-            Symmetric::Ldlt => {
-                let regular = LdltRegularization::default();
+            CholeskyKind::Ldlt => {
+                let regularization = LdltRegularization::default();
                 let params = Default::default();
                 symbolic
-                    .factorize_numeric_ldlt(numbers, matrix, side, regular, par, stack, params)
+                    .factorize_numeric_ldlt(
+                        scalars,
+                        matrix,
+                        side,
+                        regularization,
+                        par,
+                        stack,
+                        params,
+                    )
                     .map(drop)
                     .map_err(|_| "LDLᵀ met a vanishing pivot")
             }
         });
-        let Ok(done) = done else { return self.leave_off() };
+        let Ok(result) = result else { return self.abort() };
         let work = fill.numeric_work();
-        match (done, kind) {
+        match (result, kind) {
             (Ok(()), _) => {
                 let mut description = format!("{}, {:.0} entries", kind.name(), fill.entries);
-                if kind == Symmetric::Ldlt {
+                if kind == CholeskyKind::Ldlt {
                     let negative = fill::negative_pivots(&symbolic, &values);
                     description += &format!(", {negative} negative eigenvalues");
                 }
                 let factor = Factor::Symmetric { symbolic, values, kind, fill };
-                if kind == Symmetric::Ldlt && !condition::is_backward_stable(problem, &factor) {
+                if kind == CholeskyKind::Ldlt && !condition::is_backward_stable(problem, &factor) {
                     return self.fall_back_to_lu("LDLᵀ met a pivot that is too small", work);
                 }
-                self.phase = Phase::Factored(factor);
-                Advance::Prepared(Preparation { description, work })
+                self.phase = Phase::Factorized(factor);
+                MethodStep::Prepared(Preparation { description, work })
             }
-            (Err(seen), Symmetric::Llt) => {
-                self.phase = Phase::Symmetric { symbolic, fill, kind: Symmetric::Ldlt };
-                let description = format!("{seen}; LDLᵀ follows");
-                Advance::Prepared(Preparation { description, work })
+            (Err(reason), CholeskyKind::Llt) => {
+                self.phase = Phase::Symmetric { symbolic, fill, kind: CholeskyKind::Ldlt };
+                let description = format!("{reason}; LDLᵀ follows");
+                MethodStep::Prepared(Preparation { description, work })
             }
-            (Err(seen), Symmetric::Ldlt) => self.fall_back_to_lu(seen, work),
+            (Err(reason), CholeskyKind::Ldlt) => self.fall_back_to_lu(reason, work),
         }
     }
 
     /// Nobody wants the result: what was built is gone, and a further step would begin anew.
-    fn leave_off(&mut self) -> Advance {
+    fn abort(&mut self) -> MethodStep {
         self.phase = Phase::Unordered;
         let description = "the factorisation was left off, nobody wants it any more".to_owned();
-        Advance::Prepared(Preparation { description, work: Work::default() })
+        MethodStep::Prepared(Preparation { description, work: Work::default() })
     }
 
-    fn fall_back_to_lu(&mut self, seen: &str, work: Work) -> Advance {
-        self.shape = Shape::General;
+    fn fall_back_to_lu(&mut self, reason: &str, work: Work) -> MethodStep {
+        self.symmetry = SymmetryClass::General;
         self.phase = Phase::Unordered;
-        self.refinement = Refinement::BEGIN;
-        let description = format!("{seen}; LU with partial pivoting follows");
-        Advance::Prepared(Preparation { description, work })
+        self.refinement = Refinement::INITIAL;
+        let description = format!("{reason}; LU with partial pivoting follows");
+        MethodStep::Prepared(Preparation { description, work })
     }
 
-    fn factor_general(
+    fn factorize_general(
         &mut self,
         problem: &Problem,
         matrix: &CsrMatrix,
         symbolic: Arc<SymbolicLu<u32>>,
-        fill: Fill,
-    ) -> Advance {
-        let columns = Rows::of(matrix);
-        let values = match self.shaking {
-            Shaking::Now => dependence::shaken(columns.values),
-            Shaking::Never | Shaking::Done => with_diagonal_pivots(columns),
+        fill: FillEstimate,
+    ) -> MethodStep {
+        let columns = Rows::from_matrix(matrix);
+        let values = match self.perturbation {
+            Perturbation::Active => singularity::perturb(columns.values),
+            Perturbation::NotTried | Perturbation::Done => with_diagonal_pivots(columns),
         };
-        let a = SparseColMatRef::new(pattern(columns), Stoppable::of(&values));
+        let a = SparseColMatRef::new(pattern(columns), CancellableF64::from_slice(&values));
         let mut numeric = NumericLu::new();
         let request =
-            symbolic.factorize_numeric_lu_scratch::<Stoppable>(Par::Seq, Default::default());
+            symbolic.factorize_numeric_lu_scratch::<CancellableF64>(Par::Seq, Default::default());
         let mut memory = MemBuffer::new(request);
         let stack = MemStack::new(&mut memory);
-        let done = unless_unwanted(problem.unwanted, || {
+        let result = run_cancellable(problem.cancel, || {
             let params = Default::default();
             symbolic.factorize_numeric_lu(&mut numeric, a, Par::Seq, stack, params).map(drop)
         });
-        let Ok(done) = done else { return self.leave_off() };
-        match done {
+        let Ok(result) = result else { return self.abort() };
+        match result {
             Ok(()) => {}
             Err(faer::sparse::linalg::LuError::SymbolicSingular { .. }) => {
-                return self.shake(fill.numeric_work());
+                return self.retry_perturbed(fill.numeric_work());
             }
             Err(faer::sparse::linalg::LuError::Generic(_)) => {
                 return self.too_large(fill.peak_bytes);
@@ -389,35 +420,35 @@ impl Direct {
         }
         let description = format!("LU, at most {:.0} entries", fill.entries);
         self.phase =
-            Phase::Factored(Factor::General { symbolic, numeric: Box::new(numeric), fill });
-        Advance::Prepared(Preparation { description, work: fill.numeric_work() })
+            Phase::Factorized(Factor::General { symbolic, numeric: Box::new(numeric), fill });
+        MethodStep::Prepared(Preparation { description, work: fill.numeric_work() })
     }
 
     /// `x ← x + A⁻¹ r`, until that no longer makes `x` better.
-    fn refine(&mut self, problem: &Problem, iterate: &mut Iterate, factor: Factor) -> Advance {
-        if self.refinement.is_over {
-            self.refinement = Refinement::BEGIN;
+    fn refine(&mut self, problem: &Problem, iterate: &mut Iterate, factor: Factor) -> MethodStep {
+        if self.refinement.is_done {
+            self.refinement = Refinement::INITIAL;
         }
         if self.refinement.is_at_start() && iterate.x.iter().any(|x| *x != 0.0) {
             // The rounding errors of an ordinary residual would look like a failure to converge.
             residual::measure_accurately(problem, iterate);
         }
         self.has_solved = true;
-        let kept = iterate.clone();
+        let previous = iterate.clone();
         let correction = refinement::correct(|r| factor.solve(r), problem, iterate);
-        self.refinement.follow(correction, kernel::max_abs(&iterate.x));
+        self.refinement.record(correction, kernel::max_abs(&iterate.x));
         let work = factor.solve_work() + problem.product_work() + problem.vector_work(3);
-        let is_number = iterate.norm.is_finite();
-        if !is_number || (self.refinement.is_astray() && iterate.norm > kept.norm) {
-            *iterate = kept;
+        let is_finite = iterate.norm.is_finite();
+        if !is_finite || (self.refinement.has_stalled() && iterate.norm > previous.norm) {
+            *iterate = previous;
         }
-        if is_number && !self.refinement.is_over {
-            self.phase = Phase::Factored(factor);
-            return Advance::Iterated(work);
+        if is_finite && !self.refinement.is_done {
+            self.phase = Phase::Factorized(factor);
+            return MethodStep::Iterated(work);
         }
-        if self.is_worn && !self.refinement.has_converged() {
-            self.phase = Phase::Factored(factor);
-            return Advance::Failed(StopReason::PrecisionLimit {
+        if self.is_stale && !self.refinement.has_converged() {
+            self.phase = Phase::Factorized(factor);
+            return MethodStep::Failed(StopReason::PrecisionLimit {
                 residual_norm: iterate.norm,
                 rounding_limit: residual::rounding_limit(problem, &iterate.x),
             });
@@ -425,27 +456,29 @@ impl Direct {
         if !self.refinement.has_converged() && matches!(factor, Factor::Symmetric { .. }) {
             return self.fall_back_to_lu("LDLᵀ without pivoting is not accurate enough", work);
         }
-        if !is_number {
-            return self.shake(work);
+        if !is_finite {
+            return self.retry_perturbed(work);
         }
         if self.worst_sensitivity.is_none() {
-            match dependence::find(problem, &factor, self.question()) {
-                Dependence::Found(pins) => return self.singular(pins),
-                Dependence::Suspected => return self.shake(work),
-                Dependence::None { sensitivity } => self.worst_sensitivity = Some(sensitivity),
+            match singularity::check(problem, &factor, self.check_options()) {
+                Singularity::Singular(pins) => return self.fail_singular(pins),
+                Singularity::Suspected => return self.retry_perturbed(work),
+                Singularity::Nonsingular { sensitivity } => {
+                    self.worst_sensitivity = Some(sensitivity)
+                }
             }
         }
-        let size = kernel::max_abs(&iterate.x);
-        self.refinement.doubt(self.worst_sensitivity.unwrap_or(0.0), size);
-        if !self.refinement.is_over {
-            self.phase = Phase::Factored(factor);
-            return Advance::Iterated(work);
+        let x_norm = kernel::max_abs(&iterate.x);
+        self.refinement.assume_contraction(self.worst_sensitivity.unwrap_or(0.0), x_norm);
+        if !self.refinement.is_done {
+            self.phase = Phase::Factorized(factor);
+            return MethodStep::Iterated(work);
         }
-        self.phase = Phase::Factored(factor);
+        self.phase = Phase::Factorized(factor);
         if iterate.norm <= problem.threshold {
-            return Advance::Iterated(work);
+            return MethodStep::Iterated(work);
         }
-        Advance::Failed(StopReason::PrecisionLimit {
+        MethodStep::Failed(StopReason::PrecisionLimit {
             residual_norm: iterate.norm,
             rounding_limit: residual::rounding_limit(problem, &iterate.x),
         })
@@ -453,44 +486,44 @@ impl Direct {
 
     /// A pivot vanished, or nearly so: what depends on what is found out with entries that are a little off. The factor
     /// of the matrix itself shows little but the direction of its smallest pivot.
-    fn shake(&mut self, work: Work) -> Advance {
-        if self.shaking != Shaking::Never {
+    fn retry_perturbed(&mut self, work: Work) -> MethodStep {
+        if self.perturbation != Perturbation::NotTried {
             let evidence = "and a pivot of LU vanished".to_owned();
-            return Advance::Failed(StopReason::Singular { evidence });
+            return MethodStep::Failed(StopReason::Singular { evidence });
         }
-        self.shaking = Shaking::Now;
+        self.perturbation = Perturbation::Active;
         self.fall_back_to_lu(
             "the matrix looks singular, and entries are moved by 1e-8 to find out why",
             work,
         )
     }
 
-    fn find_dependence(&mut self, problem: &Problem, factor: Factor) -> Advance {
-        let ask = || dependence::find(problem, &factor, self.question());
-        let Ok(found) = unless_unwanted(problem.unwanted, ask) else { return self.leave_off() };
-        if let Dependence::Found(pins) = found {
-            return self.singular(pins);
+    fn check_singularity(&mut self, problem: &Problem, factor: Factor) -> MethodStep {
+        let check = || singularity::check(problem, &factor, self.check_options());
+        let Ok(found) = run_cancellable(problem.cancel, check) else { return self.abort() };
+        if let Singularity::Singular(pins) = found {
+            return self.fail_singular(pins);
         }
-        (self.shaking, self.is_taken_as_regular) = (Shaking::Done, true);
+        (self.perturbation, self.assume_nonsingular) = (Perturbation::Done, true);
         self.fall_back_to_lu("the matrix is not clearly singular", factor.solve_work())
     }
 
-    fn is_shaken(&self) -> bool {
-        self.shaking == Shaking::Now
+    fn is_perturbed(&self) -> bool {
+        self.perturbation == Perturbation::Active
     }
 
-    fn question(&self) -> Question {
-        Question {
+    fn check_options(&self) -> CheckOptions {
+        CheckOptions {
             is_symmetric: self.is_symmetric,
-            is_shaken: self.is_shaken(),
-            is_decided: self.is_taken_as_regular,
+            is_perturbed: self.is_perturbed(),
+            assume_nonsingular: self.assume_nonsingular,
         }
     }
 
-    fn singular(&mut self, pins: Vec<Pin>) -> Advance {
+    fn fail_singular(&mut self, pins: Vec<Pin>) -> MethodStep {
         self.pins = Some(pins);
         let evidence = "and its rows are linearly dependent".to_owned();
-        Advance::Failed(StopReason::Singular { evidence })
+        MethodStep::Failed(StopReason::Singular { evidence })
     }
 
     /// Where `A` has to be changed to be no longer singular, after it was found to be.
@@ -501,12 +534,13 @@ impl Direct {
     /// Estimates the relative change of `x` that rounding the entries of `A` and `b` can cause: the unit roundoff times
     /// Skeel's condition number. Costs about ten solves. Returns 0 at no cost if `A` is well conditioned.
     pub fn sensitivity(&self, problem: &Problem, x: &[f64]) -> f64 {
-        let is_in_doubt = self.worst_sensitivity.is_some_and(|it| it >= dependence::SUSPICIOUS);
+        let is_ill_conditioned =
+            self.worst_sensitivity.is_some_and(|it| it >= singularity::SENSITIVITY_THRESHOLD);
         match &self.phase {
-            Phase::Factored(factor) if is_in_doubt => {
-                f64::EPSILON / 2.0 * condition::skeel(problem, factor, x)
+            Phase::Factorized(factor) if is_ill_conditioned => {
+                f64::EPSILON / 2.0 * condition::skeel_condition(problem, factor, x)
             }
-            Phase::Factored(_)
+            Phase::Factorized(_)
             | Phase::Unordered
             | Phase::Symmetric { .. }
             | Phase::General { .. } => 0.0,
@@ -516,24 +550,24 @@ impl Direct {
     /// Estimates `‖A⁻¹‖` with one solve: see [`inverse_norm`]. Returns 0 before there is a factor.
     pub fn inverse_norm(&self, order: usize) -> f64 {
         match &self.phase {
-            Phase::Factored(factor) => inverse_norm(order, |r| factor.solve(r)),
+            Phase::Factorized(factor) => estimate_inverse_norm(order, |r| factor.solve(r)),
             Phase::Unordered | Phase::Symmetric { .. } | Phase::General { .. } => 0.0,
         }
     }
 
     /// Takes `A` for regular, however near to a singular matrix it is.
-    pub fn take_as_regular(&mut self) {
-        self.is_taken_as_regular = true;
+    pub fn assume_nonsingular(&mut self) {
+        self.assume_nonsingular = true;
     }
 
     /// Whether another step makes `x` better, whatever tolerance is met.
     pub fn is_refining(&self) -> bool {
-        self.has_solved && !self.refinement.is_over
+        self.has_solved && !self.refinement.is_done
     }
 
     /// Whether `x` is as good as the factor can make it.
     pub fn has_refined(&self) -> bool {
-        self.has_solved && self.refinement.is_over
+        self.has_solved && self.refinement.is_done
     }
 
     /// Whether refinement has converged, so that `x` is accurate to its last digits.
@@ -543,18 +577,18 @@ impl Direct {
 
     /// See [`Method::restart`](super::Method::restart).
     pub fn restart(&mut self) {
-        self.refinement = Refinement::BEGIN;
+        self.refinement = Refinement::INITIAL;
     }
 
     /// What `‖x* − x‖∞` is estimated to be at most, where `x` is `size`; none where no digit is certain.
-    pub fn error(&self, size: f64) -> Option<f64> {
-        self.refinement.error(size)
+    pub fn error_estimate(&self, x_norm: f64) -> Option<f64> {
+        self.refinement.error_estimate(x_norm)
     }
 
     /// `A⁻¹ b` for another `b`, as good as refinement makes it. None before there is a factor.
     pub fn solve_for(&self, problem: &Problem, rhs: &[f64]) -> Option<Vec<f64>> {
-        let Phase::Factored(factor) = &self.phase else { return None };
-        Some(refinement::solution(|r| factor.solve(r), problem, rhs))
+        let Phase::Factorized(factor) = &self.phase else { return None };
+        Some(refinement::solve_refined(|r| factor.solve(r), problem, rhs))
     }
 
     /// `A⁻ᵀ b`, as good as refinement makes it; `transposed` is `Aᵀ`. None before there is a factor.
@@ -564,9 +598,9 @@ impl Direct {
         transposed: Rows<'_>,
         rhs: &[f64],
     ) -> Option<Vec<f64>> {
-        let Phase::Factored(factor) = &self.phase else { return None };
+        let Phase::Factorized(factor) = &self.phase else { return None };
         let problem = Problem { rows: transposed, ..*problem };
-        Some(refinement::solution(|r| factor.solve_transposed(r), &problem, rhs))
+        Some(refinement::solve_refined(|r| factor.solve_transposed(r), &problem, rhs))
     }
 
     /// See [`Method::next_work`](super::Method::next_work).
@@ -574,8 +608,8 @@ impl Direct {
         match &self.phase {
             Phase::Unordered => ordering_work(problem),
             Phase::Symmetric { fill, .. } | Phase::General { fill, .. } => fill.numeric_work(),
-            Phase::Factored(factor) => {
-                let solves = if self.is_shaken() { dependence::SOLVES } else { 1 };
+            Phase::Factorized(factor) => {
+                let solves = if self.is_perturbed() { singularity::NULL_SPACE_SOLVES } else { 1 };
                 let solve = factor.solve_work() + problem.product_work() + problem.vector_work(3);
                 solve * solves
             }
@@ -583,12 +617,12 @@ impl Direct {
     }
 
     /// What making the factor anew is expected to cost, for the same pattern.
-    pub fn renewal_work(&self, problem: &Problem) -> Work {
+    pub fn refactorization_work(&self, problem: &Problem) -> Work {
         match &self.phase {
             Phase::Unordered => ordering_work(problem),
             Phase::Symmetric { fill, .. }
             | Phase::General { fill, .. }
-            | Phase::Factored(Factor::Symmetric { fill, .. } | Factor::General { fill, .. }) => {
+            | Phase::Factorized(Factor::Symmetric { fill, .. } | Factor::General { fill, .. }) => {
                 fill.numeric_work()
             }
         }
@@ -600,28 +634,30 @@ impl Direct {
             Phase::Symmetric { fill, .. } | Phase::General { fill, .. } => {
                 fill.peak_bytes - fill.symbolic_bytes
             }
-            Phase::Factored(_) if self.is_shaken() => null_space::search_bytes(problem.order()),
-            Phase::Unordered | Phase::Factored(_) => 0,
+            Phase::Factorized(_) if self.is_perturbed() => {
+                null_space::search_bytes(problem.order())
+            }
+            Phase::Unordered | Phase::Factorized(_) => 0,
         }
     }
 
-    /// See [`Method::is_set_up`](super::Method::is_set_up).
-    pub fn is_set_up(&self) -> bool {
-        matches!(self.phase, Phase::Factored(_))
+    /// See [`Method::is_ready`](super::Method::is_ready).
+    pub fn is_ready(&self) -> bool {
+        matches!(self.phase, Phase::Factorized(_))
     }
 
     pub fn memory_bytes(&self) -> u64 {
         match &self.phase {
             Phase::Unordered => 0,
             Phase::Symmetric { fill, .. } | Phase::General { fill, .. } => fill.symbolic_bytes,
-            Phase::Factored(Factor::Symmetric { fill, .. } | Factor::General { fill, .. }) => {
+            Phase::Factorized(Factor::Symmetric { fill, .. } | Factor::General { fill, .. }) => {
                 fill.symbolic_bytes + fill.factor_bytes
             }
         }
     }
 }
 
-impl Symmetric {
+impl CholeskyKind {
     fn name(self) -> &'static str {
         match self {
             Self::Llt => "LLᵀ",
@@ -630,16 +666,16 @@ impl Symmetric {
     }
 }
 
-fn symmetric_scratch(symbolic: &SymbolicCholesky<u32>, kind: Symmetric) -> StackReq {
+fn symmetric_scratch(symbolic: &SymbolicCholesky<u32>, kind: CholeskyKind) -> StackReq {
     let par = Par::Seq;
     match kind {
         // LDLᵀ may follow, so the larger of both is asked for at once.
-        Symmetric::Llt => StackReq::or(
-            symbolic.factorize_numeric_llt_scratch::<Stoppable>(par, Default::default()),
-            symbolic.factorize_numeric_ldlt_scratch::<Stoppable>(par, Default::default()),
+        CholeskyKind::Llt => StackReq::or(
+            symbolic.factorize_numeric_llt_scratch::<CancellableF64>(par, Default::default()),
+            symbolic.factorize_numeric_ldlt_scratch::<CancellableF64>(par, Default::default()),
         ),
-        Symmetric::Ldlt => {
-            symbolic.factorize_numeric_ldlt_scratch::<Stoppable>(par, Default::default())
+        CholeskyKind::Ldlt => {
+            symbolic.factorize_numeric_ldlt_scratch::<CancellableF64>(par, Default::default())
         }
     }
 }
@@ -651,10 +687,10 @@ pub(crate) fn pattern(rows: Rows<'_>) -> SymbolicSparseColMatRef<'_, u32> {
 }
 
 /// The matrix by columns.
-fn columns(rows: Rows<'_>) -> CsrMatrix {
+fn to_columns(rows: Rows<'_>) -> CsrMatrix {
     let Rows { pointers, indices, values, .. } = rows;
     let n = rows.count();
-    assembly::transposed(n, pointers, indices, values).into_matrix(n, n)
+    assembly::transpose(n, pointers, indices, values).into_matrix(n, n)
 }
 
 /// Returns the values of a matrix, with a diagonal entry that only just dominates its column enlarged by one ε.
@@ -662,25 +698,26 @@ fn columns(rows: Rows<'_>) -> CsrMatrix {
 /// Partial pivoting then prefers the diagonal in a tie, as SuperLU does. On an M-matrix that avoids all cancellation, so
 /// tiny entries of `x` keep their relative accuracy. Refinement removes the perturbation.
 fn with_diagonal_pivots(columns: Rows<'_>) -> Vec<f64> {
-    const TIE: f64 = 1e-9;
+    const TIE_TOLERANCE: f64 = 1e-9;
     let mut values = columns.values.to_vec();
     for col in 0..columns.count() {
         let (rows, entries) = columns.row(col);
-        let Ok(at) = rows.binary_search(&(col as u32)) else { continue };
-        let (diagonal, all) = (entries[at].abs(), entries.iter().map(|it| it.abs()).sum::<f64>());
-        if (2.0 * diagonal - all).abs() <= TIE * diagonal {
-            values[columns.pointers[col] as usize + at] *= 1.0 + f64::EPSILON;
+        let Ok(index) = rows.binary_search(&(col as u32)) else { continue };
+        let (diagonal, abs_sum) =
+            (entries[index].abs(), entries.iter().map(|it| it.abs()).sum::<f64>());
+        if (2.0 * diagonal - abs_sum).abs() <= TIE_TOLERANCE * diagonal {
+            values[columns.pointers[col] as usize + index] *= 1.0 + f64::EPSILON;
         }
     }
     values
 }
 
 /// Tells a pattern from others. O(nnz), much less than an ordering takes.
-fn digest(problem: &Problem) -> u64 {
+fn pattern_hash(problem: &Problem) -> u64 {
     let Rows { pointers, indices, .. } = problem.rows;
-    let places = pointers.iter().chain(indices);
-    places.fold(indices.len() as u64, |sum, &place| {
-        (sum.rotate_left(5) ^ u64::from(place)).wrapping_mul(0x9E37_79B9_7F4A_7C15)
+    let words = pointers.iter().chain(indices);
+    words.fold(indices.len() as u64, |sum, &word| {
+        (sum.rotate_left(5) ^ u64::from(word)).wrapping_mul(0x9E37_79B9_7F4A_7C15)
     })
 }
 
@@ -699,19 +736,19 @@ mod tests {
     use crate::types::cancel::CancelToken;
 
     /// Sets up and solves; returns what was prepared.
-    fn solve(direct: &mut Direct, system: &LinearSystem) -> Vec<String> {
-        let unwanted = CancelToken::new();
+    fn solve(direct: &mut DirectSolver, system: &LinearSystem) -> Vec<String> {
+        let cancel = CancelToken::new();
         let rhs = system.rhs();
-        let problem = Problem::new(system.rows(), rhs, &unwanted);
+        let problem = Problem::new(system.rows(), rhs, &cancel);
         let norm = kernel::norm2(rhs);
         let problem = Problem { threshold: 1e-12 * norm, ..problem };
         let x = vec![0.0; rhs.len()];
-        let mut iterate = Iterate { x, r: rhs.to_vec(), norm, is_true: true };
+        let mut iterate = Iterate { x, r: rhs.to_vec(), norm, is_true_residual: true };
         let mut prepared = vec![];
         while !direct.has_refined() {
             match direct.step(&problem, &mut iterate) {
-                Advance::Prepared(preparation) => prepared.push(preparation.description),
-                Advance::Iterated(_) => {}
+                MethodStep::Prepared(preparation) => prepared.push(preparation.description),
+                MethodStep::Iterated(_) => {}
                 other => panic!("{other:?}"),
             }
         }
@@ -723,25 +760,25 @@ mod tests {
     }
 
     #[test]
-    fn other_numbers_in_the_same_pattern_need_no_other_ordering() {
+    fn ordering_is_reused_for_the_same_pattern() {
         let poisson = gallery::poisson_2d(12, 1).unwrap();
         let heat = gallery::heat_step(12, 1.0, 1).unwrap();
         let random = gallery::diagonally_dominant(144, 700, 3).unwrap();
-        for (shape, first, same_pattern, other) in [
+        for (symmetry, first, same_pattern, other) in [
             (
-                Shape::SymmetricPositiveDiagonal,
+                SymmetryClass::SymmetricPositiveDiagonal,
                 &poisson,
                 &heat,
                 &gallery::poisson_2d(9, 1).unwrap(),
             ),
-            (Shape::General, &poisson, &heat, &random),
+            (SymmetryClass::General, &poisson, &heat, &random),
         ] {
-            let mut direct = Direct::new(shape, u64::MAX, f64::INFINITY);
+            let mut direct = DirectSolver::new(symmetry, u64::MAX, f64::INFINITY);
             assert_eq!(solve(&mut direct, first).len(), 2);
-            let mut renewed = direct.renewed().unwrap();
-            assert_eq!(solve(&mut renewed, same_pattern).len(), 1);
-            let mut renewed = direct.renewed().unwrap();
-            assert_eq!(solve(&mut renewed, other).len(), 2);
+            let mut reused = direct.reuse_ordering().unwrap();
+            assert_eq!(solve(&mut reused, same_pattern).len(), 1);
+            let mut reused = direct.reuse_ordering().unwrap();
+            assert_eq!(solve(&mut reused, other).len(), 2);
         }
     }
 }

@@ -8,13 +8,13 @@ use crate::sparse::iterate::{Iterate, Problem};
 use crate::sparse::{kernel, residual};
 
 /// Corrections that shrink by less than this are made of rounding.
-const SHRINKING: f64 = 0.5;
+const MAX_CONTRACTION: f64 = 0.5;
 
 /// `x` cannot be told more closely than this part of its largest entry.
-const DIGITS: f64 = f64::EPSILON;
+const PRECISION: f64 = f64::EPSILON;
 
 /// An error that is stated has room for so many of these parts: corrections are rounded, too.
-const ROOM: f64 = 32.0;
+const SAFETY_FACTOR: f64 = 32.0;
 
 /// The course of a refinement.
 #[derive(Debug, Clone, Copy)]
@@ -26,11 +26,11 @@ pub(super) struct Refinement {
     /// Corrections so far.
     count: u32,
     /// Another solve would not help.
-    pub is_over: bool,
+    pub is_done: bool,
 }
 
 impl Refinement {
-    pub const BEGIN: Self = Self { correction: None, contraction: 0.0, count: 0, is_over: false };
+    pub const INITIAL: Self = Self { correction: None, contraction: 0.0, count: 0, is_done: false };
 
     /// Whether no correction has been made yet.
     pub fn is_at_start(&self) -> bool {
@@ -38,53 +38,57 @@ impl Refinement {
     }
 
     /// Takes in a correction of an `x` that is now `size` at most.
-    pub fn follow(&mut self, correction: f64, size: f64) {
+    pub fn record(&mut self, correction: f64, x_norm: f64) {
         self.count += 1;
         // If the unknowns are in very different units, the second correction may replace most of the first. Only the
         // third tells whether they shrink.
-        let is_second_start = self.count == 2
+        let is_restart = self.count == 2
             && correction.is_finite()
-            && correction > DIGITS * size
-            && self.correction.is_some_and(|first| correction >= SHRINKING * first);
-        if let Some(last) = self.correction.filter(|_| !is_second_start) {
+            && correction > PRECISION * x_norm
+            && self.correction.is_some_and(|first| correction >= MAX_CONTRACTION * first);
+        if let Some(last) = self.correction.filter(|_| !is_restart) {
             let contraction = match correction / last {
                 // A correction below the last digit only measures how `x` was rounded.
-                _ if correction <= DIGITS * size => 0.0,
-                shrunk if shrunk.is_nan() => f64::INFINITY,
-                shrunk => shrunk,
+                _ if correction <= PRECISION * x_norm => 0.0,
+                ratio if ratio.is_nan() => f64::INFINITY,
+                ratio => ratio,
             };
             self.contraction = self.contraction.max(contraction);
-            let left = correction * self.contraction;
+            let remaining_error = correction * self.contraction;
             // Not so where one of them is no number.
-            self.is_over = !(self.contraction < SHRINKING && left > DIGITS * size);
+            self.is_done =
+                !(self.contraction < MAX_CONTRACTION && remaining_error > PRECISION * x_norm);
         }
         self.correction = Some(correction);
     }
 
     /// Goes on where the first corrections may have shrunk faster than later ones will: a small `b` beside large entries
     /// is solved for more closely than what rounding leaves. `contraction` is what the condition of `A` allows.
-    pub fn doubt(&mut self, contraction: f64, size: f64) {
-        let is_of_use = self.has_converged() && contraction < SHRINKING;
-        if let Some(correction) = self.correction.filter(|_| is_of_use) {
+    pub fn assume_contraction(&mut self, contraction: f64, x_norm: f64) {
+        let can_improve = self.has_converged() && contraction < MAX_CONTRACTION;
+        if let Some(correction) = self.correction.filter(|_| can_improve) {
             self.contraction = self.contraction.max(contraction);
-            self.is_over = correction * self.contraction <= DIGITS * size;
+            self.is_done = correction * self.contraction <= PRECISION * x_norm;
         }
     }
 
     /// Whether the corrections shrank: else the factor is none of this matrix.
     pub fn has_converged(&self) -> bool {
-        self.is_over && self.contraction < SHRINKING
+        self.is_done && self.contraction < MAX_CONTRACTION
     }
 
     /// Whether corrections grow, or hardly shrink.
-    pub fn is_astray(&self) -> bool {
-        self.is_over && !self.has_converged()
+    pub fn has_stalled(&self) -> bool {
+        self.is_done && !self.has_converged()
     }
 
     /// What `‖x* − x‖∞` is estimated to be at most, where `x` is `size`.
-    pub fn error(&self, size: f64) -> Option<f64> {
+    pub fn error_estimate(&self, x_norm: f64) -> Option<f64> {
         let correction = self.correction.filter(|_| self.has_converged())?;
-        Some(correction * self.contraction / (1.0 - self.contraction) + ROOM * DIGITS * size)
+        Some(
+            correction * self.contraction / (1.0 - self.contraction)
+                + SAFETY_FACTOR * PRECISION * x_norm,
+        )
     }
 }
 
@@ -103,14 +107,18 @@ pub(super) fn correct(solve: impl Fn(&mut [f64]), problem: &Problem, iterate: &m
 }
 
 /// `A⁻¹ b` for another `b` than that of the problem, where `solve` applies `A⁻¹` nearly.
-pub(super) fn solution(solve: impl Fn(&mut [f64]), problem: &Problem, rhs: &[f64]) -> Vec<f64> {
+pub(super) fn solve_refined(
+    solve: impl Fn(&mut [f64]),
+    problem: &Problem,
+    rhs: &[f64],
+) -> Vec<f64> {
     let problem = Problem { rhs, ..*problem };
     let (x, r) = (vec![0.0; rhs.len()], rhs.to_vec());
-    let mut iterate = Iterate { x, norm: kernel::norm2(&r), r, is_true: true };
-    let mut refinement = Refinement::BEGIN;
-    while !refinement.is_over {
+    let mut iterate = Iterate { x, norm: kernel::norm2(&r), r, is_true_residual: true };
+    let mut refinement = Refinement::INITIAL;
+    while !refinement.is_done {
         let correction = correct(&solve, &problem, &mut iterate);
-        refinement.follow(correction, kernel::max_abs(&iterate.x));
+        refinement.record(correction, kernel::max_abs(&iterate.x));
     }
     iterate.x
 }
@@ -119,51 +127,51 @@ pub(super) fn solution(solve: impl Fn(&mut [f64]), problem: &Problem, rhs: &[f64
 mod tests {
     use super::*;
 
-    fn course(corrections: &[f64]) -> Refinement {
-        let mut refinement = Refinement::BEGIN;
+    fn refinement_after(corrections: &[f64]) -> Refinement {
+        let mut refinement = Refinement::INITIAL;
         for &correction in corrections {
-            assert!(!refinement.is_over);
-            refinement.follow(correction, 1.0);
+            assert!(!refinement.is_done);
+            refinement.record(correction, 1.0);
         }
         refinement
     }
 
     #[test]
-    fn a_good_factor_needs_two_solves_and_a_poor_one_more() {
-        assert!(course(&[1.0, 1e-12]).has_converged());
-        assert!(!course(&[1.0, 1e-4]).is_over);
-        assert!(course(&[1.0, 1e-4, 1e-8, 1e-12]).has_converged());
-        assert!(course(&[1.0, 1e-12]).error(1.0).unwrap() < 1e-14);
+    fn accurate_factor_converges_in_two_solves() {
+        assert!(refinement_after(&[1.0, 1e-12]).has_converged());
+        assert!(!refinement_after(&[1.0, 1e-4]).is_done);
+        assert!(refinement_after(&[1.0, 1e-4, 1e-8, 1e-12]).has_converged());
+        assert!(refinement_after(&[1.0, 1e-12]).error_estimate(1.0).unwrap() < 1e-14);
     }
 
     #[test]
-    fn a_solution_that_is_already_correctly_rounded_has_converged() {
-        assert!(course(&[1e-16, 1e-16]).error(1.0).unwrap() < 1e-14);
+    fn correctly_rounded_solution_has_converged() {
+        assert!(refinement_after(&[1e-16, 1e-16]).error_estimate(1.0).unwrap() < 1e-14);
     }
 
     #[test]
-    fn a_second_correction_as_large_as_the_first_gets_one_more_step() {
-        assert!(course(&[1e5, 1e5, 1e-12]).has_converged());
+    fn large_second_correction_gets_one_more_step() {
+        assert!(refinement_after(&[1e5, 1e5, 1e-12]).has_converged());
     }
 
     #[test]
-    fn doubt_asks_for_more_but_not_of_a_factor_that_gives_no_more() {
-        let mut hasty = course(&[1.0, 1e-9]);
-        hasty.doubt(1e-4, 1.0);
-        assert!(!hasty.is_over);
-        hasty.follow(1e-13, 1.0);
-        assert!(hasty.has_converged());
-        let mut astray = course(&[1.0, 0.7, 0.6]);
-        astray.doubt(0.1, 1.0);
-        assert!(astray.is_over && !astray.has_converged());
+    fn assumed_contraction_resumes_refinement_unless_stalled() {
+        let mut premature = refinement_after(&[1.0, 1e-9]);
+        premature.assume_contraction(1e-4, 1.0);
+        assert!(!premature.is_done);
+        premature.record(1e-13, 1.0);
+        assert!(premature.has_converged());
+        let mut stalled = refinement_after(&[1.0, 0.7, 0.6]);
+        stalled.assume_contraction(0.1, 1.0);
+        assert!(stalled.is_done && !stalled.has_converged());
     }
 
     #[test]
-    fn corrections_that_stay_or_are_no_numbers_tell_nothing() {
+    fn stalled_or_non_finite_corrections_give_no_error_estimate() {
         for last in [0.7, f64::NAN, f64::INFINITY] {
-            let refinement = course(&[1.0, 0.1, last]);
-            assert!(refinement.is_over && !refinement.has_converged(), "{last}");
-            assert_eq!(refinement.error(1.0), None);
+            let refinement = refinement_after(&[1.0, 0.1, last]);
+            assert!(refinement.is_done && !refinement.has_converged(), "{last}");
+            assert_eq!(refinement.error_estimate(1.0), None);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 /// How close an answer must come.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub enum Accuracy {
+pub enum AccuracyTarget {
     /// `|x*_i − value| ≤` this.
     Absolute(f64),
     /// `|x*_i − value| ≤` this part of `|x*_i|`, whose size is found out on the way. An entry that is 0
@@ -13,41 +13,41 @@ pub enum Accuracy {
     Relative(f64),
 }
 
-impl Accuracy {
+impl AccuracyTarget {
     /// The largest bound that suffices for an entry that is within `bound` of `value`.
-    pub fn of(self, value: f64, bound: f64) -> f64 {
+    pub fn max_error(self, value: f64, bound: f64) -> f64 {
         match self {
             Self::Absolute(accuracy) => accuracy,
-            Self::Relative(part) => part * (value.abs() - bound).max(0.0),
+            Self::Relative(fraction) => fraction * (value.abs() - bound).max(0.0),
         }
     }
 
-    /// What [`of`](Self::of) comes to for an entry of about this size: for predictions.
-    pub(super) fn at_size(self, size: f64) -> f64 {
-        self.of(size, 0.0)
+    /// What [`max_error`](Self::max_error) comes to for an entry of about this size: for predictions.
+    pub(super) fn max_error_at(self, magnitude: f64) -> f64 {
+        self.max_error(magnitude, 0.0)
     }
 
     /// The number that was asked for.
-    pub fn number(self) -> f64 {
+    pub fn value(self) -> f64 {
         match self {
-            Self::Absolute(number) | Self::Relative(number) => number,
+            Self::Absolute(value) | Self::Relative(value) => value,
         }
     }
 }
 
 /// Asked now and then whether to go on; `false` ends the search with what is known by then.
 #[derive(Clone, Copy)]
-pub struct Patience<'a>(pub &'a dyn Fn() -> bool);
+pub struct Deadline<'a>(pub &'a dyn Fn() -> bool);
 
-impl Patience<'_> {
-    pub const ENDLESS: Self = Self(&|| true);
+impl Deadline<'_> {
+    pub const NEVER: Self = Self(&|| true);
 
-    pub fn lasts(self) -> bool {
+    pub fn has_time_left(self) -> bool {
         (self.0)()
     }
 }
 
-impl fmt::Debug for Patience<'_> {
+impl fmt::Debug for Deadline<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Patience")
     }

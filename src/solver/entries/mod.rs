@@ -7,39 +7,39 @@
 
 mod accuracy;
 mod dual;
-mod inquiry;
-mod join;
+mod estimator;
+mod full_solve;
 mod push;
-mod solved;
+mod solver;
 mod source;
 mod walk;
 
-pub use accuracy::{Accuracy, Patience};
-pub(crate) use dual::corrected;
-pub use inquiry::{
-    BoundKind, EntryAnswer, EntryMethod, Inquiry, InquiryFault, InquiryOptions, SetUp,
+pub use accuracy::{AccuracyTarget, Deadline};
+pub(crate) use dual::correct_entry;
+pub use push::PushWorkspace;
+pub use solver::{
+    BoundKind, EntryMethod, EntryOptions, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
 };
-pub use push::PushSpace;
-pub use source::{EntrySource, Known, Stored};
+pub use source::{Basis, CsrSource, EntrySource};
 
-use crate::bounds::witness::Witness;
+use crate::bounds::scaling_vector::ScalingVector;
 
 /// What is asked: `x*_i` of `A x* = b` to an accuracy, within a budget.
 #[derive(Debug, Clone, Copy)]
-pub struct EntryQuery<'a, S = Stored<'a>> {
+pub struct EntryQuery<'a, S = CsrSource<'a>> {
     pub source: S,
     /// Must hold for the matrix of `source`.
-    pub witness: &'a Witness,
+    pub scaling: &'a ScalingVector,
     /// At least `max_k |b_k| / w_k`, or `max_k |b − A x|_k / w_k` where an `x` is known: the
     /// [`quotient_max`](super::ErrorBound::quotient_max) of that `x` (of `x = 0`).
     pub quotient: f64,
     pub entry: usize,
-    pub accuracy: Accuracy,
+    pub accuracy: AccuracyTarget,
     /// Matrix entries that may be read; hard.
-    pub entries_max: u64,
+    pub max_entries: u64,
     /// Weight of a push, in (0, 2). 1 is safe; more is faster where `A` is an M-matrix.
     pub relaxation: f64,
-    pub patience: Patience<'a>,
+    pub deadline: Deadline<'a>,
 }
 
 /// An answer. `|x*_i − value| ≤ bound`, always or with a confidence.
@@ -48,14 +48,14 @@ pub struct EntryEstimate {
     pub value: f64,
     pub bound: f64,
     /// The bound may fail with at most this probability; 0 where it is proven.
-    pub failure: f64,
+    pub failure_probability: f64,
     /// Standard error of the part that was sampled, 0 where nothing was.
     pub standard_error: f64,
     /// Matrix entries read.
     pub touched_entries: u64,
     pub pushes: u64,
     pub walks: u64,
-    pub end: EntryEnd,
+    pub outcome: EntryOutcome,
 }
 
 /// How an estimate ended. The bound is true in every case.
@@ -63,7 +63,7 @@ pub struct EntryEstimate {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
-pub enum EntryEnd {
+pub enum EntryOutcome {
     /// The bound is at most the accuracy asked for.
     Reached,
     /// The budget was used up before.
@@ -76,7 +76,7 @@ pub enum EntryEnd {
     Unknown,
 }
 
-impl EntryEnd {
+impl EntryOutcome {
     /// The name on the wire.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -91,15 +91,15 @@ impl EntryEnd {
 
 /// A query that cannot be answered.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum EntryFault {
+pub enum EntryQueryError {
     #[error("entry {entry} lies outside the {order} unknowns")]
     OutOfRange { entry: usize, order: usize },
-    #[error("{member} has length {found}, the system has order {expected}")]
-    Length { member: &'static str, expected: usize, found: usize },
+    #[error("{field} has length {found}, the system has order {expected}")]
+    Length { field: &'static str, expected: usize, found: usize },
     #[error("the witness is sunk in {rows} rows, so nothing bounds the rest")]
-    NoWitness { rows: usize },
-    #[error("`{member}` must be {expected}, found {found}")]
-    Option { member: &'static str, expected: &'static str, found: f64 },
+    InvalidScaling { rows: usize },
+    #[error("`{field}` must be {expected}, found {found}")]
+    Option { field: &'static str, expected: &'static str, found: f64 },
 }
 
 /// Backward push: a proven bound.
@@ -109,16 +109,16 @@ pub enum EntryFault {
 /// bound. `space` is scratch that many queries of one order can share.
 ///
 /// # Errors
-/// See [`EntryFault`].
+/// See [`EntryQueryError`].
 ///
 /// Source: Andersen, Borgs, Chayes, Hopcroft, Mirrokni and Teng, *Local computation of PageRank
 /// contributions*, WAW 2007, for general `A`.
 pub fn push<S: EntrySource>(
     query: &EntryQuery<S>,
-    space: &mut PushSpace,
-) -> Result<EntryEstimate, EntryFault> {
-    check(query)?;
-    Ok(join::push_only(query, space))
+    workspace: &mut PushWorkspace,
+) -> Result<EntryEstimate, EntryQueryError> {
+    check_query(query)?;
+    Ok(estimator::push_only(query, workspace))
 }
 
 /// Pushes until the walks that finish the job are predicted to cost no more than the pushes so far, then
@@ -126,49 +126,58 @@ pub fn push<S: EntrySource>(
 /// bound holds with probability `1 − failure` over the draws of ChaCha8 from `seed`.
 ///
 /// # Errors
-/// See [`EntryFault`]; `failure` must lie in (0, 1).
+/// See [`EntryQueryError`]; `failure` must lie in (0, 1).
 ///
 /// Source: Lofgren, Banerjee and Goel, *Personalized PageRank estimation and search: a bidirectional
 /// approach*, WSDM 2016, for general `A`.
 pub fn bidirectional<S: EntrySource>(
     query: &EntryQuery<S>,
-    failure: f64,
+    failure_probability: f64,
     seed: u64,
-    space: &mut PushSpace,
-) -> Result<EntryEstimate, EntryFault> {
-    check(query)?;
-    check_failure(failure)?;
-    Ok(join::push_and_walk(query, failure, seed, space))
+    workspace: &mut PushWorkspace,
+) -> Result<EntryEstimate, EntryQueryError> {
+    check_query(query)?;
+    check_failure_probability(failure_probability)?;
+    Ok(estimator::push_and_walk(query, failure_probability, seed, workspace))
 }
 
-fn check<S: EntrySource>(query: &EntryQuery<S>) -> Result<(), EntryFault> {
+fn check_query<S: EntrySource>(query: &EntryQuery<S>) -> Result<(), EntryQueryError> {
     let order = query.source.order();
-    let length = |member, found| match found == order {
+    let check_length = |field, found| match found == order {
         true => Ok(()),
-        false => Err(EntryFault::Length { member, expected: order, found }),
+        false => Err(EntryQueryError::Length { field, expected: order, found }),
     };
-    length("witness", query.witness.order())?;
-    query.source.lengths().into_iter().try_for_each(|(member, found)| length(member, found))?;
+    check_length("witness", query.scaling.order())?;
+    query.source.lengths().into_iter().try_for_each(|(field, found)| check_length(field, found))?;
     if query.entry >= order {
-        return Err(EntryFault::OutOfRange { entry: query.entry, order });
+        return Err(EntryQueryError::OutOfRange { entry: query.entry, order });
     }
-    if !query.witness.holds() {
-        return Err(EntryFault::NoWitness { rows: query.witness.sunk_rows() });
+    if !query.scaling.is_valid() {
+        return Err(EntryQueryError::InvalidScaling { rows: query.scaling.violated_rows() });
     }
-    let option = |member, expected, found, is_good| match is_good {
+    let check_option = |field, expected, found, is_valid| match is_valid {
         true => Ok(()),
-        false => Err(EntryFault::Option { member, expected, found }),
+        false => Err(EntryQueryError::Option { field, expected, found }),
     };
     let (quotient, weight) = (query.quotient, query.relaxation);
-    option("quotient", "finite, 0 or more", quotient, quotient >= 0.0 && quotient.is_finite())?;
-    let accuracy = query.accuracy.number();
-    option("accuracy", "0 or more", accuracy, accuracy >= 0.0)?;
-    option("relaxation", "between 0 and 2", weight, weight > 0.0 && weight < 2.0)
+    check_option(
+        "quotient",
+        "finite, 0 or more",
+        quotient,
+        quotient >= 0.0 && quotient.is_finite(),
+    )?;
+    let accuracy = query.accuracy.value();
+    check_option("accuracy", "0 or more", accuracy, accuracy >= 0.0)?;
+    check_option("relaxation", "between 0 and 2", weight, weight > 0.0 && weight < 2.0)
 }
 
-fn check_failure(failure: f64) -> Result<(), EntryFault> {
-    if failure > 0.0 && failure < 1.0 {
+fn check_failure_probability(failure_probability: f64) -> Result<(), EntryQueryError> {
+    if failure_probability > 0.0 && failure_probability < 1.0 {
         return Ok(());
     }
-    Err(EntryFault::Option { member: "failure", expected: "between 0 and 1", found: failure })
+    Err(EntryQueryError::Option {
+        field: "failure",
+        expected: "between 0 and 1",
+        found: failure_probability,
+    })
 }

@@ -1,7 +1,7 @@
 //! What pushes and walks read: `A` by rows, and what an entry is put together from, the right-hand side or
 //! the residual of a known `x`.
 
-use crate::bounds::bound::Residual;
+use crate::bounds::componentwise::Residual;
 use crate::sparse::system::Rows;
 
 /// A system of which an entry is asked, n by n.
@@ -10,7 +10,7 @@ pub trait EntrySource: Copy {
     fn order(self) -> usize;
 
     /// Stored entries of a row.
-    fn entries_of(self, row: usize) -> usize;
+    fn row_len(self, row: usize) -> usize;
 
     /// `A[row, row]`; none where it is not stored.
     fn diagonal(self, row: usize) -> Option<f64>;
@@ -30,28 +30,28 @@ pub trait EntrySource: Copy {
 
 /// A system in compressed rows and what is known of its solution.
 #[derive(Debug, Clone, Copy)]
-pub struct Stored<'a> {
+pub struct CsrSource<'a> {
     pub rows: Rows<'a>,
-    pub known: Known<'a>,
+    pub basis: Basis<'a>,
 }
 
 /// What is known of the solution.
 #[derive(Debug, Clone, Copy)]
-pub enum Known<'a> {
+pub enum Basis<'a> {
     /// Nothing: entries are put together from `b`.
-    Nothing { rhs: &'a [f64] },
+    Rhs { rhs: &'a [f64] },
     /// An `x`, whose error is put together from `b − A x`, computed row by row where it is needed.
     #[cfg_attr(not(test), expect(dead_code, reason = "only tests construct it"))]
     Solution { rhs: &'a [f64], x: &'a [f64] },
 }
 
-impl EntrySource for Stored<'_> {
+impl EntrySource for CsrSource<'_> {
     fn order(self) -> usize {
         self.rows.count()
     }
 
     #[inline(always)]
-    fn entries_of(self, row: usize) -> usize {
+    fn row_len(self, row: usize) -> usize {
         self.rows.cols(row).len()
     }
 
@@ -68,23 +68,23 @@ impl EntrySource for Stored<'_> {
 
     #[inline(always)]
     fn rhs(self, row: usize) -> Residual {
-        match self.known {
-            Known::Nothing { rhs } => Residual { value: rhs[row], slack: 0.0 },
-            Known::Solution { rhs, x } => Residual::of(self.rows, row, rhs, x),
+        match self.basis {
+            Basis::Rhs { rhs } => Residual { value: rhs[row], slack: 0.0 },
+            Basis::Solution { rhs, x } => Residual::from_row(self.rows, row, rhs, x),
         }
     }
 
     fn base(self, entry: usize) -> f64 {
-        match self.known {
-            Known::Nothing { .. } => 0.0,
-            Known::Solution { x, .. } => x[entry],
+        match self.basis {
+            Basis::Rhs { .. } => 0.0,
+            Basis::Solution { x, .. } => x[entry],
         }
     }
 
     fn lengths(self) -> Vec<(&'static str, usize)> {
-        match self.known {
-            Known::Nothing { rhs } => vec![("rhs", rhs.len())],
-            Known::Solution { rhs, x } => vec![("rhs", rhs.len()), ("x", x.len())],
+        match self.basis {
+            Basis::Rhs { rhs } => vec![("rhs", rhs.len())],
+            Basis::Solution { rhs, x } => vec![("rhs", rhs.len()), ("x", x.len())],
         }
     }
 }

@@ -3,13 +3,13 @@
 
 use rand_chacha::ChaCha8Rng;
 
-use crate::bounds::directed::sum_slack;
+use crate::bounds::rounding::sum_slack;
 use crate::entries::{EntryQuery, EntrySource};
-use crate::sparse::draws::uniform;
+use crate::sparse::random::uniform;
 
 /// What a walk brought home.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Share {
+pub(super) struct WalkSample {
     /// Its mean over walks from `k` is `x*_k / v_k`; within `±q` but for `slack`.
     pub value: f64,
     /// How far rounding can have taken it.
@@ -22,26 +22,32 @@ pub(super) fn walk<S: EntrySource>(
     query: &EntryQuery<S>,
     mut row: usize,
     rng: &mut ChaCha8Rng,
-    left: &mut u64,
-) -> Option<Share> {
-    let (source, v) = (query.source, query.witness.v());
+    remaining: &mut u64,
+) -> Option<WalkSample> {
+    let (source, v) = (query.source, query.scaling.v());
     let mut sign = 1.0;
     loop {
-        *left = left.checked_sub(source.entries_of(row) as u64)?;
+        *remaining = remaining.checked_sub(source.row_len(row) as u64)?;
         let diagonal = source.diagonal(row)?;
         let total = diagonal.abs() * v[row];
         let draw = uniform(rng) * total;
-        let (mut beside, mut onward) = (0.0, None);
+        let (mut off_diagonal, mut next) = (0.0, None);
         for (col, value) in source.row(row) {
-            let is_beside = col as usize != row;
-            beside += if is_beside { value.abs() * v[col as usize] } else { 0.0 };
-            if is_beside && draw < beside {
-                onward = Some((col as usize, value));
+            let is_off_diagonal = col as usize != row;
+            off_diagonal += if is_off_diagonal { value.abs() * v[col as usize] } else { 0.0 };
+            if is_off_diagonal && draw < off_diagonal {
+                next = Some((col as usize, value));
                 break;
             }
         }
-        let Some((col, value)) = onward else {
-            return Some(share(query, row, sign * diagonal.signum(), total, beside));
+        let Some((col, value)) = next else {
+            return Some(terminal_sample(
+                query,
+                row,
+                sign * diagonal.signum(),
+                total,
+                off_diagonal,
+            ));
         };
         sign *= -(value.signum() * diagonal.signum());
         row = col;
@@ -49,26 +55,26 @@ pub(super) fn walk<S: EntrySource>(
 }
 
 /// What a walk that ends in `row` brings home: `± b_row / (⟨A⟩ v)_row`.
-fn share<S: EntrySource>(
+fn terminal_sample<S: EntrySource>(
     query: &EntryQuery<S>,
     row: usize,
     sign: f64,
     total: f64,
-    beside: f64,
-) -> Share {
+    off_diagonal: f64,
+) -> WalkSample {
     let rhs = query.source.rhs(row);
-    let min_gap = query.witness.w()[row];
-    let gap = (total - beside).max(min_gap);
-    let gap_slack = sum_slack(query.source.entries_of(row), total + beside);
+    let min_gap = query.scaling.w()[row];
+    let gap = (total - off_diagonal).max(min_gap);
+    let gap_slack = sum_slack(query.source.row_len(row), total + off_diagonal);
     let value = rhs.value / gap;
     let rounding = 4.0 * f64::EPSILON * value.abs() + f64::MIN_POSITIVE;
     let slack = value.abs() * (gap_slack / min_gap) + rhs.slack / min_gap + rounding;
-    Share { value: sign * value, slack: slack * (1.0 + 8.0 * f64::EPSILON) }
+    WalkSample { value: sign * value, slack: slack * (1.0 + 8.0 * f64::EPSILON) }
 }
 
 /// Mean and spread of what walks brought home.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Tally {
+pub(super) struct WalkStats {
     pub walks: u64,
     mean: f64,
     /// `Σ (value − mean)²` (Welford 1962).
@@ -77,14 +83,14 @@ pub(super) struct Tally {
     slack_squares: f64,
 }
 
-impl Tally {
-    pub fn add(&mut self, share: Share) {
+impl WalkStats {
+    pub fn add(&mut self, sample: WalkSample) {
         self.walks += 1;
-        let from_old = share.value - self.mean;
-        self.mean += from_old / self.walks as f64;
-        self.squares += from_old * (share.value - self.mean);
-        self.slack += share.slack;
-        self.slack_squares += share.slack * share.slack;
+        let delta = sample.value - self.mean;
+        self.mean += delta / self.walks as f64;
+        self.squares += delta * (sample.value - self.mean);
+        self.slack += sample.slack;
+        self.slack_squares += sample.slack * sample.slack;
     }
 
     pub fn mean(&self) -> f64 {
@@ -105,17 +111,17 @@ impl Tally {
     /// Bounds `|mean − expectation|` but for probability `failure`, for values within `±range`: the less of
     /// Hoeffding's bound and the empirical Bernstein bound (Maurer and Pontil 2009, Theorem 4), each with
     /// half of `failure`.
-    pub fn half_width(&self, range: f64, failure: f64) -> f64 {
+    pub fn half_width(&self, range: f64, failure_probability: f64) -> f64 {
         if self.walks < 2 {
             return 2.0 * range;
         }
         let walks = self.walks as f64;
-        let hoeffding = range * (2.0 * (4.0 / failure).ln() / walks).sqrt();
-        let logarithm = (8.0 / failure).ln();
+        let hoeffding = range * (2.0 * (4.0 / failure_probability).ln() / walks).sqrt();
+        let log_term = (8.0 / failure_probability).ln();
         // The spread of the exact values may be larger by that of what rounding did to them.
         let rounding = (self.slack_squares / (walks - 1.0) / walks).sqrt();
-        let spread = (self.standard_error() + rounding) * (2.0 * logarithm).sqrt();
-        let bernstein = spread + 14.0 * range * logarithm / (3.0 * (walks - 1.0));
+        let spread = (self.standard_error() + rounding) * (2.0 * log_term).sqrt();
+        let bernstein = spread + 14.0 * range * log_term / (3.0 * (walks - 1.0));
         hoeffding.min(bernstein).min(2.0 * range)
     }
 }

@@ -13,7 +13,7 @@ use weir_solver::{Options, Solver, Update, sprs};
 
 const GRID: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios/systems/case9241pegase");
 const BUS: usize = 100;
-const CHANGES: u32 = 200;
+const UPDATES: u32 = 200;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let a = sprs::io::read_matrix_market::<f64, usize, _>(format!("{GRID}.mtx"))?;
@@ -23,12 +23,12 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // Each change moves 1 MW of load (0.01 per unit) from one bus to another.
     let (buses, start) = (solver.order(), Instant::now());
-    for change in 0..CHANGES as usize {
-        let (from, to) = (change * 7_919 % buses, change * 104_729 % buses);
+    for update in 0..UPDATES as usize {
+        let (from, to) = (update * 7_919 % buses, update * 104_729 % buses);
         solver.apply(&Update::new().add_rhs(from, 0.01).add_rhs(to, -0.01))?;
         solver.settle()?;
     }
-    println!("{CHANGES} load changes, {:.0?} each", start.elapsed() / CHANGES);
+    println!("{UPDATES} load changes, {:.0?} each", start.elapsed() / UPDATES);
     report("after the load changes", &mut solver);
 
     // A line between two buses contributes four entries to A.

@@ -3,22 +3,24 @@
 //! A seed gives the same system on every platform. `into_parts` splits a system into `A` and `b`.
 
 mod coordinates;
-mod range;
+mod validation;
 
-pub use range::GalleryError;
+pub use validation::GalleryError;
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
 use crate::sparse::assembly::assemble;
-use crate::sparse::draws::{below, conductance, rmat_link, signed, uniform, uniform_vector};
+use crate::sparse::random::{
+    conductance, rmat_edge, uniform, uniform_index, uniform_signed, uniform_vector,
+};
 use crate::sparse::system::{CsrMatrix, LinearSystem, MatrixArrays, Rows};
 
-use coordinates::Coordinates;
-use range::{grid, in_range, whole_in_range};
+use coordinates::CooBuilder;
+use validation::{check_integer_range, check_range, grid_cells};
 
 /// Entries of the largest system that is generated, about 2.4 GB.
-pub const ENTRIES_MAX: usize = 200_000_000;
+pub const MAX_ENTRIES: usize = 200_000_000;
 
 /// `−Δu` on a `side` by `side` grid with zero boundary: the 5-point stencil 4, −1, unscaled.
 ///
@@ -26,9 +28,9 @@ pub const ENTRIES_MAX: usize = 200_000_000;
 /// `b` is uniform in [−1, 1).
 ///
 /// # Errors
-/// `side` is 0 or makes more than [`ENTRIES_MAX`] entries.
+/// `side` is 0 or makes more than [`MAX_ENTRIES`] entries.
 pub fn poisson_2d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
-    let cells = grid("poisson_2d", side, 2)?;
+    let cells = grid_cells("poisson_2d", side, 2)?;
     let rows = (0..cells).map(|cell| {
         let (x, y) = (cell % side, cell / side);
         [
@@ -39,7 +41,7 @@ pub fn poisson_2d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
             (y + 1 < side).then(|| (cell + side, -1.0)),
         ]
     });
-    Ok(joined(stencil(cells, rows), uniform_vector(cells, seed)))
+    Ok(build_system(stencil_matrix(cells, rows), uniform_vector(cells, seed)))
 }
 
 /// `−Δu` on a `side`³ grid with zero boundary: the 7-point stencil 6, −1, unscaled. n = side³. Otherwise
@@ -48,7 +50,7 @@ pub fn poisson_2d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
 /// # Errors
 /// As [`poisson_2d`].
 pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
-    let cells = grid("poisson_3d", side, 3)?;
+    let cells = grid_cells("poisson_3d", side, 3)?;
     let layer = side * side;
     let rows = (0..cells).map(|cell| {
         let (x, y, z) = (cell % side, cell / side % side, cell / layer);
@@ -62,7 +64,7 @@ pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
             (z + 1 < side).then(|| (cell + layer, -1.0)),
         ]
     });
-    Ok(joined(stencil(cells, rows), uniform_vector(cells, seed)))
+    Ok(build_system(stencil_matrix(cells, rows), uniform_vector(cells, seed)))
 }
 
 /// One implicit step in time of heat on a `side` by `side` grid with a cold boundary: `(I + t L) x = b` with
@@ -74,12 +76,12 @@ pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
 /// # Errors
 /// As [`poisson_2d`]; `t` is negative, above 1e9 or not a number.
 pub fn heat_step(side: usize, t: f64, seed: u64) -> Result<LinearSystem, GalleryError> {
-    in_range("heat_step", "t", t, 0.0, 1e9)?;
+    check_range("heat_step", "t", t, 0.0, 1e9)?;
     let (mut matrix, rhs) = poisson_2d(side, seed)?.into_parts();
     for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
         entries.iter_mut().for_each(|(col, value)| *value = f64::from(col == row) + t * *value);
     }
-    Ok(joined(matrix, rhs))
+    Ok(build_system(matrix, rhs))
 }
 
 /// `−Δu + p (u_x + u_y / 2)` on the unit square, first-order upwind, `side` by `side`, times h²: a wind
@@ -95,8 +97,8 @@ pub fn convection_diffusion(
     seed: u64,
 ) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "convection_diffusion";
-    let cells = grid(KIND, side, 2)?;
-    in_range(KIND, "peclet", peclet, 0.0, 1e9)?;
+    let cells = grid_cells(KIND, side, 2)?;
+    check_range(KIND, "peclet", peclet, 0.0, 1e9)?;
     // Multiples of 2⁻²⁰ keep row sums exact, so that the matrix is as dominant as the operator is.
     let exact = |value: f64| (value * 1_048_576.0).round() / 1_048_576.0;
     let spacing = 1.0 / (side + 1) as f64;
@@ -111,7 +113,7 @@ pub fn convection_diffusion(
             (y + 1 < side).then(|| (cell + side, -1.0)),
         ]
     });
-    Ok(joined(stencil(cells, rows), uniform_vector(cells, seed)))
+    Ok(build_system(stencil_matrix(cells, rows), uniform_vector(cells, seed)))
 }
 
 /// Random asymmetric matrix, strictly dominant by rows, not by columns: `entries` in all, the
@@ -122,35 +124,36 @@ pub fn convection_diffusion(
 /// are stored. An expander: direct factorisation fills in. `b` is uniform in [−1, 1).
 ///
 /// # Errors
-/// `order` is 0, or `entries` lies outside `order..=min(order², ENTRIES_MAX)`.
+/// `order` is 0, or `entries` lies outside `order..=min(order², MAX_ENTRIES)`.
 pub fn diagonally_dominant(
     order: usize,
     entries: usize,
     seed: u64,
 ) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "diagonally_dominant";
-    whole_in_range(KIND, "order", order, 1, ENTRIES_MAX)?;
-    let most = order.saturating_mul(order).min(ENTRIES_MAX);
-    whole_in_range(KIND, "entries", entries, order, most)?;
+    check_integer_range(KIND, "order", order, 1, MAX_ENTRIES)?;
+    let max_entries = order.saturating_mul(order).min(MAX_ENTRIES);
+    check_integer_range(KIND, "entries", entries, order, max_entries)?;
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut coordinates = Coordinates::with_diagonal(order, entries, 0.0);
+    let mut builder = CooBuilder::with_diagonal(order, entries, 0.0);
     for _ in order..entries {
-        let (row, col) = (below(&mut rng, order), below(&mut rng, order));
-        let value = signed(&mut rng);
+        let (row, col) = (uniform_index(&mut rng, order), uniform_index(&mut rng, order));
+        let value = uniform_signed(&mut rng);
         if row != col {
-            coordinates.push(row, col, value);
+            builder.push(row, col, value);
         }
     }
-    let mut matrix = coordinates.assembled(order);
+    let mut matrix = builder.build(order);
     let diagonals: Vec<f64> = (0..order)
         .map(|row| {
-            let beside: f64 = Rows::of(&matrix).row(row).1.iter().map(|value| value.abs()).sum();
+            let off_diagonal_sum: f64 =
+                Rows::from_matrix(&matrix).row(row).1.iter().map(|value| value.abs()).sum();
             let gap = 0.05 + 0.95 * uniform(&mut rng);
-            if beside > 0.0 { beside * (1.0 + gap) } else { 1.0 }
+            if off_diagonal_sum > 0.0 { off_diagonal_sum * (1.0 + gap) } else { 1.0 }
         })
         .collect();
     set_diagonal(&mut matrix, &diagonals);
-    Ok(joined(matrix, (0..order).map(|_| signed(&mut rng)).collect()))
+    Ok(build_system(matrix, (0..order).map(|_| uniform_signed(&mut rng)).collect()))
 }
 
 /// PageRank `(I − α Pᵀ) x = (1 − α)/n` with α = 0.85 on an R-MAT graph of 2^`scale` pages and `links`
@@ -160,23 +163,23 @@ pub fn diagonally_dominant(
 /// dominant by columns with gap 0.15; hubs make a few rows very long.
 ///
 /// # Errors
-/// `scale` lies outside 1..=27, `links` outside `0..=ENTRIES_MAX − 2^scale`.
+/// `scale` lies outside 1..=27, `links` outside `0..=MAX_ENTRIES − 2^scale`.
 pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "page_rank";
     const ALPHA: f64 = 0.85;
-    whole_in_range(KIND, "scale", scale as usize, 1, 27)?;
+    check_integer_range(KIND, "scale", scale as usize, 1, 27)?;
     let pages = 1usize << scale;
-    whole_in_range(KIND, "links", links, 0, ENTRIES_MAX - pages)?;
+    check_integer_range(KIND, "links", links, 0, MAX_ENTRIES - pages)?;
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut coordinates = Coordinates::with_diagonal(pages, pages + links, 1.0);
+    let mut builder = CooBuilder::with_diagonal(pages, pages + links, 1.0);
     for _ in 0..links {
-        let (from, to) = rmat_link(&mut rng, scale);
+        let (from, to) = rmat_edge(&mut rng, scale);
         if from != to {
-            coordinates.push(from, to, 1.0);
+            builder.push(from, to, 1.0);
         }
     }
-    let graph = coordinates.assembled(pages);
-    let rows = Rows::of(&graph);
+    let graph = builder.build(pages);
+    let rows = Rows::from_matrix(&graph);
     let mut values = Vec::with_capacity(rows.values.len());
     for page in 0..pages {
         let targets = rows.cols(page);
@@ -189,7 +192,7 @@ pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, Ga
         values,
     };
     let matrix = assemble(pages, pages, arrays).expect("columns of a graph are well formed");
-    Ok(joined(matrix, vec![(1.0 - ALPHA) / pages as f64; pages]))
+    Ok(build_system(matrix, vec![(1.0 - ALPHA) / pages as f64; pages]))
 }
 
 /// A `side` by `side` grid of nodes joined by resistors, one corner grounded, 1 A fed into the opposite
@@ -199,22 +202,22 @@ pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, Ga
 /// symmetric positive definite M-matrix, irreducibly dominant.
 ///
 /// # Errors
-/// `side` is below 2 or makes more than [`ENTRIES_MAX`] entries.
+/// `side` is below 2 or makes more than [`MAX_ENTRIES`] entries.
 pub fn resistor_grid(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "resistor_grid";
-    whole_in_range(KIND, "side", side, 2, usize::MAX)?;
-    let nodes = grid(KIND, side, 2)?;
+    check_integer_range(KIND, "side", side, 2, usize::MAX)?;
+    let nodes = grid_cells(KIND, side, 2)?;
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut network = Coordinates::with_diagonal(nodes - 1, 5 * nodes, 0.0);
+    let mut network = CooBuilder::with_diagonal(nodes - 1, 5 * nodes, 0.0);
     for node in 0..nodes {
         if (node + 1) % side != 0 {
-            network.join_grounded(node, node + 1, conductance(&mut rng));
+            network.add_resistor(node, node + 1, conductance(&mut rng));
         }
         if node + side < nodes {
-            network.join_grounded(node, node + side, conductance(&mut rng));
+            network.add_resistor(node, node + side, conductance(&mut rng));
         }
     }
-    Ok(driven(network, nodes - 1))
+    Ok(with_unit_current(network, nodes - 1))
 }
 
 /// A random network: `nodes` in a ring, and `resistors − nodes` chords between uniform pairs. Node 0 is
@@ -222,26 +225,26 @@ pub fn resistor_grid(side: usize, seed: u64) -> Result<LinearSystem, GalleryErro
 /// [`resistor_grid`], but an expander.
 ///
 /// # Errors
-/// `nodes` is below 3, or `resistors` lies outside `nodes..=ENTRIES_MAX / 4`.
+/// `nodes` is below 3, or `resistors` lies outside `nodes..=MAX_ENTRIES / 4`.
 pub fn resistor_graph(
     nodes: usize,
     resistors: usize,
     seed: u64,
 ) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "resistor_graph";
-    whole_in_range(KIND, "nodes", nodes, 3, ENTRIES_MAX / 4)?;
-    whole_in_range(KIND, "resistors", resistors, nodes, ENTRIES_MAX / 4)?;
+    check_integer_range(KIND, "nodes", nodes, 3, MAX_ENTRIES / 4)?;
+    check_integer_range(KIND, "resistors", resistors, nodes, MAX_ENTRIES / 4)?;
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut network = Coordinates::with_diagonal(nodes - 1, nodes + 4 * resistors, 0.0);
+    let mut network = CooBuilder::with_diagonal(nodes - 1, nodes + 4 * resistors, 0.0);
     for node in 0..nodes {
-        network.join_grounded(node, (node + 1) % nodes, conductance(&mut rng));
+        network.add_resistor(node, (node + 1) % nodes, conductance(&mut rng));
     }
     for _ in nodes..resistors {
-        let from = below(&mut rng, nodes);
-        let onward = 1 + below(&mut rng, nodes - 1);
-        network.join_grounded(from, (from + onward) % nodes, conductance(&mut rng));
+        let from = uniform_index(&mut rng, nodes);
+        let offset = 1 + uniform_index(&mut rng, nodes - 1);
+        network.add_resistor(from, (from + offset) % nodes, conductance(&mut rng));
     }
-    Ok(driven(network, nodes - 1))
+    Ok(with_unit_current(network, nodes - 1))
 }
 
 /// The system with `b` replaced by `A x` for a seeded `x` uniform in [−1, 1), and that `x`.
@@ -256,7 +259,7 @@ pub fn with_known_solution(system: LinearSystem, seed: u64) -> (LinearSystem, Ve
             cols.iter().zip(values).map(|(&col, value)| value * solution[col as usize]).sum()
         })
         .collect();
-    (joined(system.into_parts().0, rhs), solution)
+    (build_system(system.into_parts().0, rhs), solution)
 }
 
 /// Unknowns that each equal one entry of `b`, in a cycle: `x[(i + 1) mod n] = b[i]`, `b = e₀`. Solved by
@@ -264,20 +267,20 @@ pub fn with_known_solution(system: LinearSystem, seed: u64) -> (LinearSystem, Ve
 /// combination is nearer to `b` than zero is.
 ///
 /// # Errors
-/// `unknowns` is 0 or makes more than [`ENTRIES_MAX`] entries.
+/// `unknowns` is 0 or makes more than [`MAX_ENTRIES`] entries.
 ///
 /// Source: Nachtigal, Reddy and Trefethen, *How fast are nonsymmetric matrix iterations?*, 1992, §4.
 pub fn cycle(unknowns: usize) -> Result<LinearSystem, GalleryError> {
-    whole_in_range("cycle", "unknowns", unknowns, 1, ENTRIES_MAX)?;
+    check_integer_range("cycle", "unknowns", unknowns, 1, MAX_ENTRIES)?;
     let order = unknowns;
     let rows = (0..order).map(|row| [Some(((row + 1) % order, 1.0))]);
     let mut rhs = vec![0.0; order];
     rhs[0] = 1.0;
-    Ok(joined(stencil(order, rows), rhs))
+    Ok(build_system(stencil_matrix(order, rows), rhs))
 }
 
 /// Rows given as cells in ascending order; `None` lies beyond the boundary.
-fn stencil<const N: usize>(
+fn stencil_matrix<const N: usize>(
     order: usize,
     rows: impl Iterator<Item = [Option<(usize, f64)>; N]>,
 ) -> CsrMatrix {
@@ -296,15 +299,15 @@ fn stencil<const N: usize>(
     assemble(order, order, arrays).expect("a stencil is well formed")
 }
 
-fn joined(matrix: CsrMatrix, rhs: Vec<f64>) -> LinearSystem {
+fn build_system(matrix: CsrMatrix, rhs: Vec<f64>) -> LinearSystem {
     LinearSystem::new(matrix, rhs).expect("a generated system is square and finite")
 }
 
 /// 1 A into the last node.
-fn driven(network: Coordinates, order: usize) -> LinearSystem {
+fn with_unit_current(network: CooBuilder, order: usize) -> LinearSystem {
     let mut currents = vec![0.0; order];
     currents[order - 1] = 1.0;
-    joined(network.assembled(order), currents)
+    build_system(network.build(order), currents)
 }
 
 fn set_diagonal(matrix: &mut CsrMatrix, diagonals: &[f64]) {
@@ -318,8 +321,8 @@ mod tests {
     use super::*;
     use crate::analysis::{Analysis, Definiteness, DominanceKind, HMatrixProof};
 
-    fn analysed(system: Result<LinearSystem, GalleryError>) -> Analysis {
-        Analysis::of(&system.unwrap())
+    fn analyze(system: Result<LinearSystem, GalleryError>) -> Analysis {
+        Analysis::new(&system.unwrap())
     }
 
     #[test]
@@ -327,65 +330,65 @@ mod tests {
         for (system, order, nonzeros) in
             [(poisson_2d(7, 1), 49, 5 * 49 - 4 * 7), (poisson_3d(4, 1), 64, 7 * 64 - 6 * 16)]
         {
-            let found = analysed(system);
-            assert_eq!((found.order, found.nonzeros), (order, nonzeros));
-            assert_eq!(found.row_dominance.kind, DominanceKind::Irreducible);
-            assert_eq!(found.definiteness, Definiteness::Positive);
-            assert!(found.m_matrix);
+            let analysis = analyze(system);
+            assert_eq!((analysis.order, analysis.nonzeros), (order, nonzeros));
+            assert_eq!(analysis.row_dominance.kind, DominanceKind::Irreducible);
+            assert_eq!(analysis.definiteness, Definiteness::Positive);
+            assert!(analysis.m_matrix);
         }
     }
 
     #[test]
-    fn a_step_of_heat_is_as_dominant_as_it_is_short() {
-        let found = analysed(heat_step(20, 2.5, 1));
-        assert_eq!(found.row_dominance.kind, DominanceKind::Strict);
-        assert!((found.row_dominance.min_relative_gap - 1.0 / 11.0).abs() < 1e-12);
-        assert!(found.m_matrix && found.definiteness == Definiteness::Positive);
+    fn heat_step_dominance_depends_on_time_step() {
+        let analysis = analyze(heat_step(20, 2.5, 1));
+        assert_eq!(analysis.row_dominance.kind, DominanceKind::Strict);
+        assert!((analysis.row_dominance.min_relative_gap - 1.0 / 11.0).abs() < 1e-12);
+        assert!(analysis.m_matrix && analysis.definiteness == Definiteness::Positive);
     }
 
     #[test]
     fn upwind_convection_is_an_asymmetric_m_matrix() {
-        let found = analysed(convection_diffusion(20, 50.0, 1));
-        assert!(found.m_matrix && found.symmetry.pattern && !found.symmetry.values);
-        assert_eq!(found.row_dominance.kind, DominanceKind::Irreducible);
+        let analysis = analyze(convection_diffusion(20, 50.0, 1));
+        assert!(analysis.m_matrix && analysis.symmetry.pattern && !analysis.symmetry.values);
+        assert_eq!(analysis.row_dominance.kind, DominanceKind::Irreducible);
     }
 
     #[test]
-    fn the_random_system_is_dominant_by_rows_and_not_by_columns() {
-        let found = analysed(diagonally_dominant(1_000, 5_000, 1));
-        assert_eq!(found.row_dominance.kind, DominanceKind::Strict);
-        assert!(found.row_dominance.min_relative_gap > 0.047);
-        assert_eq!(found.column_dominance.kind, DominanceKind::None);
-        assert!((4_950..=5_000).contains(&found.nonzeros));
+    fn random_system_is_row_dominant_only() {
+        let analysis = analyze(diagonally_dominant(1_000, 5_000, 1));
+        assert_eq!(analysis.row_dominance.kind, DominanceKind::Strict);
+        assert!(analysis.row_dominance.min_relative_gap > 0.047);
+        assert_eq!(analysis.column_dominance.kind, DominanceKind::None);
+        assert!((4_950..=5_000).contains(&analysis.nonzeros));
     }
 
     #[test]
     fn page_rank_is_dominant_by_columns_with_gap_one_minus_alpha() {
-        let found = analysed(page_rank(10, 10_000, 1));
-        assert_eq!(found.order, 1_024);
-        assert_eq!(found.column_dominance.kind, DominanceKind::Strict);
-        assert!((found.column_dominance.min_gap - 0.15).abs() < 1e-12);
-        assert!(found.m_matrix && found.max_row_entries > 50);
+        let analysis = analyze(page_rank(10, 10_000, 1));
+        assert_eq!(analysis.order, 1_024);
+        assert_eq!(analysis.column_dominance.kind, DominanceKind::Strict);
+        assert!((analysis.column_dominance.min_gap - 0.15).abs() < 1e-12);
+        assert!(analysis.m_matrix && analysis.max_row_entries > 50);
     }
 
     #[test]
     fn resistor_networks_are_connected_positive_definite_m_matrices() {
         for system in [resistor_grid(9, 1), resistor_graph(80, 200, 1)] {
-            let found = analysed(system);
-            assert_eq!(found.components.count, 1);
-            assert!(found.m_matrix);
-            assert_eq!(found.definiteness, Definiteness::Positive);
-            assert_eq!(found.h_matrix, Some(HMatrixProof::IrreducibleRows));
+            let analysis = analyze(system);
+            assert_eq!(analysis.components.count, 1);
+            assert!(analysis.m_matrix);
+            assert_eq!(analysis.definiteness, Definiteness::Positive);
+            assert_eq!(analysis.h_matrix, Some(HMatrixProof::IrreducibleRows));
         }
     }
 
     #[test]
-    fn two_resistors_in_a_row_add_up() {
+    fn series_resistances_add() {
         // A 2 by 2 grid: two paths of two resistors each between the corners.
         let system = resistor_grid(2, 3).unwrap();
-        let held = |row, col| -system.matrix().get(row, col).copied().unwrap_or(0.0);
-        let (right, down) = (held(0, 2), held(1, 2));
-        let from_ground = [-held(0, 0) - right, -held(1, 1) - down];
+        let conductance_at = |row, col| -system.matrix().get(row, col).copied().unwrap_or(0.0);
+        let (right, down) = (conductance_at(0, 2), conductance_at(1, 2));
+        let from_ground = [-conductance_at(0, 0) - right, -conductance_at(1, 1) - down];
         let path = |near: f64, far: f64| 1.0 / (1.0 / near + 1.0 / far);
         let conductance = path(from_ground[0], right) + path(from_ground[1], down);
         let voltage = 1.0 / conductance;
@@ -401,14 +404,14 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_names_one_system() {
+    fn seed_determines_system() {
         assert_eq!(resistor_graph(50, 90, 4), resistor_graph(50, 90, 4));
         assert_ne!(resistor_graph(50, 90, 4), resistor_graph(50, 90, 5));
         assert_ne!(poisson_2d(3, 1), poisson_2d(3, 2));
     }
 
     #[test]
-    fn the_known_solution_leaves_no_residual() {
+    fn known_solution_has_negligible_residual() {
         let (system, x) = with_known_solution(diagonally_dominant(200, 900, 2).unwrap(), 9);
         let worst = (0..200).map(|row| {
             let (cols, values) = system.rows().row(row);
@@ -419,8 +422,8 @@ mod tests {
     }
 
     #[test]
-    fn sizes_outside_their_range_are_refused() {
-        for (outcome, parameter) in [
+    fn rejects_out_of_range_parameters() {
+        for (result, parameter) in [
             (poisson_2d(0, 1), "side"),
             (poisson_3d(usize::MAX, 1), "side"),
             (convection_diffusion(3, f64::NAN, 1), "peclet"),
@@ -429,7 +432,7 @@ mod tests {
             (resistor_grid(1, 1), "side"),
             (resistor_graph(3, usize::MAX, 1), "resistors"),
         ] {
-            assert_eq!(outcome.unwrap_err().parameter, parameter);
+            assert_eq!(result.unwrap_err().parameter, parameter);
         }
     }
 }

@@ -1,16 +1,16 @@
 //! A system that stays solved while `A` and `b` change.
 //!
-//! [`system`] holds `A`, `b`, `x` and the residual. Three strategies reduce that residual: [`relax`], [`update`] and
+//! [`system`] holds `A`, `b`, `x` and the residual. Three strategies reduce that residual: [`relax`], [`factor_update`] and
 //! [`warm`]. [`strategy`] runs them and decides when the system is settled, [`planner`] chooses among them, and [`solve`]
 //! is the loop that joins the two.
 
-pub(crate) mod engine;
+pub(crate) mod factor_update;
 pub(crate) mod planner;
 pub(crate) mod proof;
 pub(crate) mod relax;
 pub(crate) mod report;
 pub(crate) mod solve;
+pub(crate) mod state;
 pub(crate) mod system;
 pub(crate) mod tolerance;
-pub(crate) mod update;
 pub(crate) mod warm;

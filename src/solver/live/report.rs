@@ -2,17 +2,17 @@
 
 use std::fmt;
 
-use crate::direct::updatable::PathRefusal;
+use crate::direct::updatable::FactorizationError;
 use crate::types::options::MethodName;
-use crate::types::outcome::{Preparation, Refusal, StopReason, Work};
-use crate::types::update::EditFault;
+use crate::types::outcome::{MethodError, Preparation, StopReason, Work};
+use crate::types::update::EditError;
 
 /// Who works changes into `x`. All share `(x, r)`, so changing costs nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
-pub enum EngineName {
+pub enum Strategy {
     /// Residual push, and ordered sweeps where many rows are to be relaxed.
     Relaxation,
     /// The factors on the elimination tree.
@@ -21,7 +21,7 @@ pub enum EngineName {
     Iteration,
 }
 
-impl EngineName {
+impl Strategy {
     pub const ALL: [Self; 3] = [Self::Relaxation, Self::FactorUpdate, Self::Iteration];
 
     /// The name on the wire.
@@ -34,7 +34,7 @@ impl EngineName {
     }
 }
 
-impl fmt::Display for EngineName {
+impl fmt::Display for Strategy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
@@ -42,28 +42,28 @@ impl fmt::Display for EngineName {
 
 /// What an engine would take, in matrix entries, as foreseen from the residual.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Offer {
-    pub engine: EngineName,
+pub struct CostEstimate {
+    pub strategy: Strategy,
     /// Until settled, beside the set-up. Zero while the system is settled.
     pub predicted: Work,
     /// What has to be set up before; zero when the engine is ready.
-    pub set_up: Work,
+    pub setup: Work,
     /// The least that is worth asking for at a time.
     pub step: Work,
     /// Of the system that it is for: [`Solver::version`](crate::Solver::version).
     pub version: u64,
 }
 
-/// What one call of [`LiveEngine::work`](super::engine::LiveEngine::work) did.
+/// What one call of [`LiveState::work`](super::strategy::LiveState::work) did.
 #[derive(Debug, Clone, PartialEq)]
-pub struct LiveWork {
+pub struct WorkReport {
     pub work: Work,
-    pub end: LiveEnd,
+    pub end: WorkEnd,
 }
 
-/// Why a call of [`LiveEngine::work`](super::engine::LiveEngine::work) ended.
+/// Why a call of [`LiveState::work`](super::strategy::LiveState::work) ended.
 #[derive(Debug, Clone, PartialEq)]
-pub enum LiveEnd {
+pub enum WorkEnd {
     /// `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`.
     Settled,
     /// The entries allowed are used up; what was reached stays.
@@ -71,32 +71,32 @@ pub enum LiveEnd {
     /// Something was set up: a preconditioner, a factor, a witness.
     Prepared(Preparation),
     /// This engine cannot go on, another may. It is not offered again before the next change.
-    Failed(LiveStop),
+    Failed(StrategyError),
 }
 
 /// Why an engine cannot settle the system as it stands.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum LiveStop {
+pub enum StrategyError {
     /// The last method there was ended so.
     #[error(transparent)]
     Method(#[from] StopReason),
     /// The changed matrix is none for the method that was asked for.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Rejected(#[from] MethodError),
     /// The method that was asked for converges where the diagonal dominates, which it does no longer.
-    #[error("{method} needs an H-matrix, but {evidence}; try {instead}")]
-    DominanceLost { method: MethodName, evidence: String, instead: MethodName },
-    #[error("relaxation needs the proof that the matrix is an H-matrix: {evidence}")]
-    NoRelaxationProof { evidence: String },
+    #[error("{method} needs an H-matrix, but {reason}; try {alternative}")]
+    DominanceLost { method: MethodName, reason: String, alternative: MethodName },
+    #[error("relaxation needs the proof that the matrix is an H-matrix: {reason}")]
+    NoRelaxationProof { reason: String },
     #[error("relaxation cannot go on: {0}")]
     Relaxation(RelaxationFailure),
     #[error(transparent)]
-    FactorUpdate(#[from] PathRefusal),
-    #[error("no path is worth its factor here: {evidence}")]
-    NoPath { evidence: String },
+    FactorUpdate(#[from] FactorizationError),
+    #[error("no path is worth its factor here: {reason}")]
+    NoFactorUpdate { reason: String },
     /// What was set up in the background did not come home.
-    #[error("the set-up of {method} was lost: {evidence}")]
-    SetUpLost { method: MethodName, evidence: String },
+    #[error("the set-up of {method} was lost: {reason}")]
+    SetupLost { method: MethodName, reason: String },
 }
 
 /// An end of relaxation that is none of its relaxation proof's.
@@ -107,12 +107,12 @@ impl fmt::Display for RelaxationFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             RelaxationEnd::Settled => write!(f, "every row is below its threshold"),
-            RelaxationEnd::Near { norm } => write!(f, "the residual norm is {norm:e}"),
+            RelaxationEnd::NormReached { norm } => write!(f, "the residual norm is {norm:e}"),
             RelaxationEnd::OverBudget => write!(f, "the entries allowed are used up"),
             RelaxationEnd::RoundingLimit { rows } => {
                 write!(f, "{rows} rows are at the rounding limit")
             }
-            RelaxationEnd::Doubtful => write!(f, "rounding may outweigh the thresholds"),
+            RelaxationEnd::NeedsMeasurement => write!(f, "rounding may outweigh the thresholds"),
             RelaxationEnd::ZeroDiagonal { row } => write!(f, "row {row} has no diagonal"),
             RelaxationEnd::NotFinite { row } => write!(f, "row {row} leaves the range of numbers"),
             RelaxationEnd::Diverging { row, residual } => {
@@ -124,12 +124,12 @@ impl fmt::Display for RelaxationFailure {
 
 /// Why a solve cannot become live.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum LiveRefusal {
+pub enum LiveStartError {
     /// Squares of such numbers leave the range of numbers.
     #[error("values lie outside 1e-30 to 1e30, which a live system does not scale")]
     Magnitude,
     #[error(transparent)]
-    TooManyEntries(#[from] EditFault),
+    TooManyEntries(#[from] EditError),
 }
 
 /// A version of the system that `x` is known to solve.
@@ -150,7 +150,7 @@ pub enum RelaxationEnd {
     /// Every row is below its threshold.
     Settled,
     /// `‖r‖₂` as measured is as small as was asked for; rows may be at or above their threshold.
-    Near { norm: f64 },
+    NormReached { norm: f64 },
     /// The next step would have touched more entries than were allowed.
     OverBudget,
     /// What is left is below the spacing of the numbers in `x`; so many rows stay at or above their
@@ -158,7 +158,7 @@ pub enum RelaxationEnd {
     RoundingLimit { rows: usize },
     /// Every row is below its threshold, but so large a number went through the residual that its
     /// rounding could be a threshold: measure, and go on.
-    Doubtful,
+    NeedsMeasurement,
     /// The row has no diagonal to divide by, so the relaxation proof was wrong.
     ZeroDiagonal { row: usize },
     /// The step, or what it would leave, is no finite number.
@@ -169,12 +169,12 @@ pub enum RelaxationEnd {
 
 /// The kind of a background setup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SetUpKind {
+pub(crate) enum SetupKind {
     /// The method in force, or one that is to take its place.
     Method,
     /// The choice of a method.
     Analysis,
     FactorUpdate,
     /// The proof that relaxation needs.
-    Witness,
+    Scaling,
 }

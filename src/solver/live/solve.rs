@@ -3,60 +3,62 @@
 
 use std::time::Duration;
 
-use crate::cold::Engine;
-use crate::live::engine::{LiveEngine, SetUp, SetUpJob, SolvedAnew};
-use crate::live::planner::change_delay::Hold;
-use crate::live::planner::{self, Governor, Plan};
-use crate::live::report::{EngineName, LiveEnd, LiveRefusal, LiveStop, LiveWork, Offer};
-use crate::types::correction::{Corrected, Correction};
+use crate::cold::ColdSolve;
+use crate::live::planner::deferral::Deferral;
+use crate::live::planner::{self, Plan, Planner};
+use crate::live::report::{
+    CostEstimate, LiveStartError, Strategy, StrategyError, WorkEnd, WorkReport,
+};
+use crate::live::state::{FallbackStep, LiveState, SetupJob, SetupResult};
+use crate::types::correction::{Correction, CorrectionReport};
 use crate::types::outcome::{MethodSwitch, Outcome, Preparation, Progress, StopReason, Work};
 use crate::types::timer::Timer;
-use crate::types::update::{DeltaFault, Update};
+use crate::types::update::{Update, UpdateError};
 
 /// Entries touched between two readings of the timer, about 0.2 ms of work.
 const SLICE_ENTRIES: u64 = 1 << 17;
 
 /// A live engine with its planner.
 pub(crate) struct LiveSolve {
-    engine: LiveEngine,
-    governor: Governor,
-    hold: Hold,
-    accepted: Accepted,
-    drain: Drain,
+    state: LiveState,
+    planner: Planner,
+    deferral: Deferral,
+    update_stats: UpdateStats,
+    work_stats: WorkStats,
     /// Why no strategy settles the current version.
-    stop: Option<LiveStop>,
+    stop: Option<StrategyError>,
     /// The latest failure of a strategy. That of the warm-started method takes precedence.
-    failure: Option<(EngineName, LiveStop)>,
+    failure: Option<(Strategy, StrategyError)>,
     /// An iterative run has replaced `x` since the caller last asked.
     has_run_ended: bool,
     /// The planner's choice, cached until the state changes.
     decision: Option<Decision>,
-    next: Option<Next>,
+    next: Option<NextStep>,
 }
 
 /// The cost estimates for the current state, and the planner's choice among them.
 #[derive(Debug)]
 struct Decision {
-    offers: Vec<Offer>,
+    estimates: Vec<CostEstimate>,
     plan: Option<Plan>,
 }
 
 /// The work that a live solver did to settle updates during some period.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Drain {
+pub struct WorkStats {
     /// The strategy that ran last.
-    pub engine: Option<EngineName>,
+    pub strategy: Option<Strategy>,
     /// The predicted time until the system is settled.
     pub predicted: Duration,
     /// The time spent.
-    pub took: Duration,
+    pub elapsed: Duration,
     /// Matrix entries touched.
     pub touched_entries: u64,
 }
 
 /// What the updates of some period did to the system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Accepted {
+pub struct UpdateStats {
     pub updates: u64,
     /// Edited entries of `b`.
     pub costs: u64,
@@ -68,71 +70,71 @@ pub struct Accepted {
 
 /// A prediction of the next piece of work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Next {
+pub struct NextStep {
     pub work: Work,
     /// Whether it is a setup, whose length only the size of the system bounds.
-    pub is_set_up: bool,
+    pub is_setup: bool,
 }
 
 /// The result of one piece of work.
 #[derive(Debug)]
 pub enum StepReport {
     /// A preconditioner, factorization or proof was set up.
-    Prepared { preparation: Preparation, took: Duration },
+    Prepared { preparation: Preparation, elapsed: Duration },
     /// A long setup was detached. Run the job on any thread, and pass its result to
-    /// [`take_over`](crate::advanced::SolverExt::take_over).
-    Detached(Box<SetUpJob>),
+    /// [`install_setup`](crate::advanced::SolverExt::install_setup).
+    Detached(Box<SetupJob>),
     /// There is nothing to do before the next update, or before a detached setup completes.
     Idle,
     /// A cold solve did one iteration.
-    Iterated { progress: Progress, took: Duration },
+    Iterated { progress: Progress, elapsed: Duration },
     /// A cold solve switched to another method.
-    Switched { switch: MethodSwitch, took: Duration },
+    Switched { switch: MethodSwitch, elapsed: Duration },
     /// A cold solve has ended.
-    Finished { outcome: Outcome, took: Duration },
+    Finished { outcome: Outcome, elapsed: Duration },
     /// A live solve made progress. An iterative method changes `x` only at the end of its run.
     Advanced { work: Work, has_moved: bool },
     /// A live solve has settled the current version or an earlier one.
     Settled(Work),
     /// No strategy settles the current version, or an earlier one that was still being solved.
-    Stuck(LiveStop),
+    Stuck(StrategyError),
 }
 
 impl LiveSolve {
     /// Takes over a cold solve in any state. Its system counts as `version`.
-    pub fn of(cold: Engine, version: u64) -> Result<Self, LiveRefusal> {
+    pub fn from_cold(cold: ColdSolve, version: u64) -> Result<Self, LiveStartError> {
         let stop = match cold.outcome() {
-            Some(Outcome::Stopped(reason)) => Some(LiveStop::Method(reason.clone())),
+            Some(Outcome::Stopped(reason)) => Some(StrategyError::Method(reason.clone())),
             Some(Outcome::Converged { .. }) | None => None,
         };
-        let mut engine = LiveEngine::of(cold)?;
-        engine.begin_at(version);
-        let mut live = Self {
-            engine,
-            governor: Governor::default(),
-            hold: Hold::default(),
-            accepted: Accepted::default(),
-            drain: Drain::default(),
+        let mut state = LiveState::from_cold(cold)?;
+        state.set_initial_version(version);
+        let mut solve = Self {
+            state,
+            planner: Planner::default(),
+            deferral: Deferral::default(),
+            update_stats: UpdateStats::default(),
+            work_stats: WorkStats::default(),
             stop,
             failure: None,
             has_run_ended: false,
             decision: None,
             next: None,
         };
-        live.replan();
-        Ok(live)
+        solve.replan();
+        Ok(solve)
     }
 
-    pub fn engine(&self) -> &LiveEngine {
-        &self.engine
+    pub fn state(&self) -> &LiveState {
+        &self.state
     }
 
-    pub fn engine_mut(&mut self) -> &mut LiveEngine {
+    pub fn state_mut(&mut self) -> &mut LiveState {
         self.decision = None;
-        &mut self.engine
+        &mut self.state
     }
 
-    pub fn stop(&self) -> Option<&LiveStop> {
+    pub fn stop(&self) -> Option<&StrategyError> {
         self.stop.as_ref()
     }
 
@@ -140,43 +142,44 @@ impl LiveSolve {
         std::mem::take(&mut self.has_run_ended)
     }
 
-    pub fn take_accepted(&mut self) -> Accepted {
-        std::mem::take(&mut self.accepted)
+    pub fn take_update_stats(&mut self) -> UpdateStats {
+        std::mem::take(&mut self.update_stats)
     }
 
-    pub fn take_drain(&mut self) -> Drain {
-        std::mem::take(&mut self.drain)
+    pub fn take_work_stats(&mut self) -> WorkStats {
+        std::mem::take(&mut self.work_stats)
     }
 
     /// Applies an update. Strategies that failed on the previous version may be tried again.
-    pub fn apply(&mut self, update: &Update) -> Result<(), Vec<DeltaFault>> {
-        let applied = self.engine_mut().apply(update)?;
-        if !applied.entries.is_empty() && self.engine.may_hide_singularity() {
-            self.engine.ask_for_new_solve();
+    pub fn apply(&mut self, update: &Update) -> Result<(), Vec<UpdateError>> {
+        let applied = self.state_mut().apply(update)?;
+        if !applied.entries.is_empty() && self.state.may_hide_singularity() {
+            self.state.request_cold_solve();
         }
-        self.accepted.updates += 1;
-        self.accepted.costs += applied.rhs.len() as u64;
-        self.accepted.entries += applied.entries.len() as u64;
-        self.accepted.new_entries += applied.entries.iter().filter(|it| it.is_new).count() as u64;
+        self.update_stats.updates += 1;
+        self.update_stats.costs += applied.rhs.len() as u64;
+        self.update_stats.entries += applied.entries.len() as u64;
+        self.update_stats.new_entries +=
+            applied.entries.iter().filter(|it| it.is_new).count() as u64;
         (self.stop, self.failure) = (None, None);
         Ok(())
     }
 
     /// Applies a correction for drift. Strategies that failed may be tried again.
-    pub fn correct(&mut self, correction: Correction) -> Result<Corrected, StopReason> {
-        let corrected = self.engine_mut().correct(correction)?;
+    pub fn correct(&mut self, correction: Correction) -> Result<CorrectionReport, StopReason> {
+        let corrected = self.state_mut().correct(correction)?;
         (self.stop, self.failure) = (None, None);
         self.replan();
         Ok(corrected)
     }
 
-    pub fn retire(&mut self) {
-        self.engine_mut().retire();
+    pub fn release_workspace(&mut self) {
+        self.state_mut().release_workspace();
         self.next = None;
     }
 
     /// Returns the next piece of work as of the last [`replan`](Self::replan).
-    pub fn next(&self) -> Option<Next> {
+    pub fn next(&self) -> Option<NextStep> {
         self.next
     }
 
@@ -192,96 +195,101 @@ impl LiveSolve {
     }
 
     /// Installs a setup that ran in the background, or records that it was lost.
-    pub fn take_over(&mut self, set_up: Result<SetUp, &str>, took: Duration) -> StepReport {
+    pub fn install_setup(
+        &mut self,
+        setup: Result<SetupResult, &str>,
+        elapsed: Duration,
+    ) -> StepReport {
         self.decision = None;
-        let report = match set_up {
-            Ok(set_up) => self.install(set_up, took),
+        let report = match setup {
+            Ok(setup) => self.install(setup, elapsed),
             Err(failure) => {
-                self.engine.lose(failure);
+                self.state.fail_setup(failure);
                 let description = format!("a set-up failed: {failure}");
                 let preparation = Preparation { description, work: Work::default() };
-                StepReport::Prepared { preparation, took }
+                StepReport::Prepared { preparation, elapsed }
             }
         };
         self.replan();
         report
     }
 
-    fn plan_next(&mut self) -> Option<Next> {
+    fn plan_next(&mut self) -> Option<NextStep> {
         if self.stop.is_some() {
             return None;
         }
-        if self.engine.is_solved_anew() {
-            let (work, is_set_up) = self.engine.next_of_new_solve();
-            return Some(Next { work, is_set_up });
+        if self.state.needs_cold_solve() {
+            let (work, is_setup) = self.state.next_cold_work();
+            return Some(NextStep { work, is_setup });
         }
         let decision = self.decide();
-        let next = self.first_of(&decision);
+        let next = self.first_step(&decision);
         self.decision = Some(decision);
         next
     }
 
-    fn first_of(&self, decision: &Decision) -> Option<Next> {
+    fn first_step(&self, decision: &Decision) -> Option<NextStep> {
         let Some(plan) = &decision.plan else {
             let work = self.snapshot_work();
-            let has_work = self.wants_certificate() || self.is_stuck();
-            return has_work.then_some(Next { work, is_set_up: false });
+            let has_work = self.wants_proof() || self.is_stuck();
+            return has_work.then_some(NextStep { work, is_setup: false });
         };
-        let chosen = decision.offers.iter().find(|offer| offer.engine == plan.engine)?;
-        Some(match chosen.set_up.nonzeros {
-            0 => Next { work: chosen.step, is_set_up: false },
+        let chosen =
+            decision.estimates.iter().find(|estimate| estimate.strategy == plan.strategy)?;
+        Some(match chosen.setup.nonzeros {
+            0 => NextStep { work: chosen.step, is_setup: false },
             // Only the snapshot is taken in the foreground.
             _ if self.is_background(plan, chosen) => {
-                Next { work: self.snapshot_work(), is_set_up: false }
+                NextStep { work: self.snapshot_work(), is_setup: false }
             }
-            _ => Next { work: chosen.set_up, is_set_up: true },
+            _ => NextStep { work: chosen.setup, is_setup: true },
         })
     }
 
     /// Takes the cached decision, or makes a new one.
     fn decide(&mut self) -> Decision {
         self.decision.take().unwrap_or_else(|| {
-            let offers = self.offers();
-            Decision { plan: self.governor.choose(&offers), offers }
+            let estimates = self.cost_estimates();
+            Decision { plan: self.planner.choose(&estimates), estimates }
         })
     }
 
     /// Whether this many pending edits should wait until the current run has settled the system.
     pub fn should_defer(&self, edits: usize) -> bool {
-        self.next.is_some_and(|next| !next.is_set_up)
-            && self.hold.keeps(self.engine.version(), edits)
+        self.next.is_some_and(|next| !next.is_setup)
+            && self.deferral.should_defer(self.state.version(), edits)
     }
 
     /// Returns the cost estimates of the available strategies. Only one long setup runs at a time.
-    fn offers(&self) -> Vec<Offer> {
-        let mut offers = self.engine.offers();
-        if self.engine.set_up_out().is_some() {
-            let is_short = |offer: &Offer| {
-                let at_most = self.engine.set_up_work_max(offer.engine, offer.set_up);
-                let predicted = self.governor.set_up_time(offer);
-                offer.set_up.nonzeros == 0 || !planner::is_background(predicted, at_most)
+    fn cost_estimates(&self) -> Vec<CostEstimate> {
+        let mut cost_estimates = self.state.cost_estimates();
+        if self.state.pending_strategy().is_some() {
+            let is_short = |estimate: &CostEstimate| {
+                let worst_case = self.state.max_setup_work(estimate.strategy, estimate.setup);
+                let predicted = self.planner.setup_time(estimate);
+                estimate.setup.nonzeros == 0 || !planner::is_background(predicted, worst_case)
             };
-            offers.retain(is_short);
+            cost_estimates.retain(is_short);
         }
-        offers
+        cost_estimates
     }
 
     /// Whether the solver is free to search for the proof of an error bound.
-    fn wants_certificate(&self) -> bool {
-        self.engine.set_up_out().is_none() && self.engine.wants_certificate()
+    fn wants_proof(&self) -> bool {
+        self.state.pending_strategy().is_none() && self.state.wants_proof()
     }
 
-    fn is_background(&self, plan: &Plan, chosen: &Offer) -> bool {
-        let at_most = self.engine.set_up_work_max(chosen.engine, chosen.set_up);
-        self.engine.set_up_out().is_none()
-            && chosen.set_up.nonzeros > 0
-            && planner::is_background(plan.set_up, at_most)
-            && self.engine.can_detach(chosen.engine)
+    fn is_background(&self, plan: &Plan, chosen: &CostEstimate) -> bool {
+        let worst_case = self.state.max_setup_work(chosen.strategy, chosen.setup);
+        self.state.pending_strategy().is_none()
+            && chosen.setup.nonzeros > 0
+            && planner::is_background(plan.setup, worst_case)
+            && self.state.can_detach(chosen.strategy)
     }
 
     /// The work of copying `A` and `b`.
     fn snapshot_work(&self) -> Work {
-        let nonzeros = (self.engine.nonzeros() + self.engine.order()) as u64;
+        let nonzeros = (self.state.nonzeros() + self.state.order()) as u64;
         Work { nonzeros, flops: 0 }
     }
 
@@ -289,106 +297,111 @@ impl LiveSolve {
         if self.stop.is_some() {
             return StepReport::Idle;
         }
-        if self.engine.is_solved_anew() {
-            return self.solve_anew(timer);
+        if self.state.needs_cold_solve() {
+            return self.advance_cold_solve(timer);
         }
-        let was_settled = self.engine.is_settled();
-        let Decision { offers, plan } = self.decide();
+        let was_settled = self.state.is_settled();
+        let Decision { estimates, plan } = self.decide();
         let Some(plan) = plan else {
-            if self.wants_certificate()
-                && let Some(job) = self.engine.detach_certificate()
+            if self.wants_proof()
+                && let Some(job) = self.state.detach_proof_search()
             {
                 timer.lap(self.snapshot_work());
                 return StepReport::Detached(Box::new(job));
             }
             return if self.is_stuck() { self.give_up() } else { StepReport::Idle };
         };
-        let chosen = offers.iter().find(|offer| offer.engine == plan.engine);
+        let chosen = estimates.iter().find(|estimate| estimate.strategy == plan.strategy);
         if chosen.is_some_and(|chosen| self.is_background(&plan, chosen))
-            && let Some(job) = self.engine.detach(plan.engine)
+            && let Some(job) = self.state.detach(plan.strategy)
         {
             timer.lap(self.snapshot_work());
             return StepReport::Detached(Box::new(job));
         }
-        let runs_ended = self.engine.runs_ended();
-        let done = self.engine.work(plan.engine, plan.entries_max.min(SLICE_ENTRIES));
-        self.has_run_ended |= self.engine.runs_ended() > runs_ended;
-        let took = timer.lap(done.work);
-        self.governor.learn(&plan, &done, took);
+        let completed_runs = self.state.completed_runs();
+        let result = self.state.work(plan.strategy, plan.max_entries.min(SLICE_ENTRIES));
+        self.has_run_ended |= self.state.completed_runs() > completed_runs;
+        let elapsed = timer.lap(result.work);
+        self.planner.record(&plan, &result, elapsed);
         if !was_settled {
-            let predicted = plan.predicted.saturating_sub(plan.set_up);
-            let is_settled = done.end == LiveEnd::Settled;
-            self.hold.worked(self.engine.version(), predicted, took, is_settled);
-            self.drain.engine = Some(plan.engine);
-            self.drain.predicted = self.drain.predicted.max(plan.predicted);
-            self.drain.took += took;
-            self.drain.touched_entries += done.work.nonzeros;
+            let predicted = plan.predicted.saturating_sub(plan.setup);
+            let is_settled = result.end == WorkEnd::Settled;
+            self.deferral.record_work(self.state.version(), predicted, elapsed, is_settled);
+            self.work_stats.strategy = Some(plan.strategy);
+            self.work_stats.predicted = self.work_stats.predicted.max(plan.predicted);
+            self.work_stats.elapsed += elapsed;
+            self.work_stats.touched_entries += result.work.nonzeros;
         }
-        let LiveWork { work, end } = done;
+        let WorkReport { work, end } = result;
         match end {
-            LiveEnd::Settled => StepReport::Settled(work),
-            LiveEnd::Paused => {
-                let has_moved = plan.engine != EngineName::Iteration;
+            WorkEnd::Settled => StepReport::Settled(work),
+            WorkEnd::Paused => {
+                let has_moved = plan.strategy != Strategy::Iteration;
                 StepReport::Advanced { work, has_moved }
             }
-            LiveEnd::Prepared(preparation) => StepReport::Prepared { preparation, took },
-            LiveEnd::Failed(stop) => self.failed(plan.engine, stop, work),
+            WorkEnd::Prepared(preparation) => StepReport::Prepared { preparation, elapsed },
+            WorkEnd::Failed(stop) => self.record_failure(plan.strategy, stop, work),
         }
     }
 
     /// Does one piece of a solve from scratch.
-    fn solve_anew(&mut self, timer: &mut dyn Timer) -> StepReport {
-        match self.engine_mut().solve_anew(SLICE_ENTRIES) {
-            SolvedAnew::Advanced(work) => {
-                self.drain.took += timer.lap(work);
+    fn advance_cold_solve(&mut self, timer: &mut dyn Timer) -> StepReport {
+        match self.state_mut().advance_cold_solve(SLICE_ENTRIES) {
+            FallbackStep::Advanced(work) => {
+                self.work_stats.elapsed += timer.lap(work);
                 StepReport::Advanced { work, has_moved: false }
             }
-            SolvedAnew::Prepared(preparation) => {
-                let took = timer.lap(preparation.work);
-                StepReport::Prepared { preparation, took }
+            FallbackStep::Prepared(preparation) => {
+                let elapsed = timer.lap(preparation.work);
+                StepReport::Prepared { preparation, elapsed }
             }
-            SolvedAnew::Settled(work) => {
-                self.drain.took += timer.lap(work);
+            FallbackStep::Settled(work) => {
+                self.work_stats.elapsed += timer.lap(work);
                 self.has_run_ended = true;
                 StepReport::Settled(work)
             }
             // That was an earlier version. The present one gets a solve of its own.
-            SolvedAnew::Stopped(reason) if self.engine.is_solved_anew() => {
-                StepReport::Stuck(LiveStop::Method(reason))
+            FallbackStep::Stopped(reason) if self.state.needs_cold_solve() => {
+                StepReport::Stuck(StrategyError::Method(reason))
             }
-            SolvedAnew::Stopped(reason) => self.stop_with(LiveStop::Method(reason)),
-            SolvedAnew::Refused(refusal) => self.stop_with(LiveStop::Refused(refusal)),
+            FallbackStep::Stopped(reason) => self.stop_with(StrategyError::Method(reason)),
+            FallbackStep::Rejected(error) => self.stop_with(StrategyError::Rejected(error)),
         }
     }
 
-    fn stop_with(&mut self, stop: LiveStop) -> StepReport {
+    fn stop_with(&mut self, stop: StrategyError) -> StepReport {
         self.stop = Some(stop.clone());
         StepReport::Stuck(stop)
     }
 
-    fn install(&mut self, made: SetUp, took: Duration) -> StepReport {
-        let runs_ended = self.engine.runs_ended();
-        let engine = made.engine();
-        let done = self.engine.take_over(made);
-        self.has_run_ended |= self.engine.runs_ended() > runs_ended;
-        match done.end {
-            LiveEnd::Failed(stop) => self.failed(engine, stop, done.work),
-            LiveEnd::Prepared(preparation) => {
-                self.governor.learn_set_up(engine, done.work, took);
-                StepReport::Prepared { preparation, took }
+    fn install(&mut self, setup: SetupResult, elapsed: Duration) -> StepReport {
+        let completed_runs = self.state.completed_runs();
+        let strategy = setup.strategy();
+        let result = self.state.install_setup(setup);
+        self.has_run_ended |= self.state.completed_runs() > completed_runs;
+        match result.end {
+            WorkEnd::Failed(stop) => self.record_failure(strategy, stop, result.work),
+            WorkEnd::Prepared(preparation) => {
+                self.planner.record_setup(strategy, result.work, elapsed);
+                StepReport::Prepared { preparation, elapsed }
             }
-            LiveEnd::Settled | LiveEnd::Paused => {
-                StepReport::Advanced { work: done.work, has_moved: true }
+            WorkEnd::Settled | WorkEnd::Paused => {
+                StepReport::Advanced { work: result.work, has_moved: true }
             }
         }
     }
 
     /// Records the failure of a strategy, and gives up if no other is available.
-    fn failed(&mut self, engine: EngineName, stop: LiveStop, work: Work) -> StepReport {
-        if !matches!(self.failure, Some((EngineName::Iteration, _))) {
-            self.failure = Some((engine, stop));
+    fn record_failure(
+        &mut self,
+        strategy: Strategy,
+        stop: StrategyError,
+        work: Work,
+    ) -> StepReport {
+        if !matches!(self.failure, Some((Strategy::Iteration, _))) {
+            self.failure = Some((strategy, stop));
         }
-        match self.governor.choose(&self.offers()) {
+        match self.planner.choose(&self.cost_estimates()) {
             Some(_) => StepReport::Advanced { work, has_moved: true },
             None if self.is_stuck() => self.give_up(),
             None => StepReport::Idle,
@@ -397,18 +410,18 @@ impl LiveSolve {
 
     /// Whether the system is unsettled and no background setup could help. Asked when no strategy is available.
     fn is_stuck(&self) -> bool {
-        self.engine.set_up_out().is_none() && !self.engine.is_settled()
+        self.state.pending_strategy().is_none() && !self.state.is_settled()
     }
 
     /// Falls back to a solve from scratch, or stops if this version has already had one.
     fn give_up(&mut self) -> StepReport {
-        if self.engine_mut().ask_for_new_solve() {
+        if self.state_mut().request_cold_solve() {
             return StepReport::Advanced { work: Work::default(), has_moved: false };
         }
-        let evidence = "no engine can work on the changed matrix".to_owned();
+        let reason = "no engine can work on the changed matrix".to_owned();
         let stop = match self.failure.take() {
             Some((_, stop)) => stop,
-            None => LiveStop::NoRelaxationProof { evidence },
+            None => StrategyError::NoRelaxationProof { reason },
         };
         self.stop_with(stop)
     }

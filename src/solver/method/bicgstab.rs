@@ -1,16 +1,16 @@
 //! Stabilised bi-conjugate gradients, preconditioned from the right.
 
-use crate::method::pace::Pace;
-use crate::preconditioner::{Blueprint, Diagonals, Preconditioner};
+use crate::method::rate::ConvergenceRate;
+use crate::preconditioner::{DirtyDiagonal, Preconditioner, PreconditionerSpec};
 use crate::sparse::huge_pages;
-use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::kernel::{self, chunk_sum};
 use crate::sparse::system::Rows;
 use crate::types::options::MethodName;
 use crate::types::outcome::{Preparation, Work};
 
 /// `|r̂ · r|` below this fraction of `‖r̂‖ ‖r‖` means that the shadow residual has worn out.
-const SHADOW_MIN: f64 = 1e-14;
+const MIN_SHADOW_COSINE: f64 = 1e-14;
 
 /// BiCGStab for general `A`.
 ///
@@ -21,8 +21,8 @@ const SHADOW_MIN: f64 = 1e-14;
 /// Source: van der Vorst, *SIAM J. Sci. Stat. Comput.* 13 (1992) 631; Saad, Algorithm 7.7.
 #[derive(Debug)]
 pub(crate) struct Bicgstab {
-    blueprint: Blueprint,
-    pace: Pace,
+    spec: PreconditionerSpec,
+    rate: ConvergenceRate,
     preconditioner: Option<Preconditioner>,
     shadow: Vec<f64>,
     shadow_norm: f64,
@@ -35,13 +35,13 @@ pub(crate) struct Bicgstab {
     p_hat: Vec<f64>,
     s_hat: Vec<f64>,
     /// Coefficients of the last step; none when the next one starts afresh.
-    last: Option<Last>,
+    previous: Option<Coefficients>,
     /// Whether the present step started with `r̂ = r`.
-    fresh: bool,
+    just_restarted: bool,
 }
 
 #[derive(Debug)]
-struct Last {
+struct Coefficients {
     rho: f64,
     alpha: f64,
     omega: f64,
@@ -50,10 +50,10 @@ struct Last {
 }
 
 impl Bicgstab {
-    pub fn new(blueprint: Blueprint, flops_max: f64) -> Self {
+    pub fn new(spec: PreconditionerSpec, max_flops: f64) -> Self {
         Self {
-            blueprint,
-            pace: Pace::within(flops_max),
+            spec,
+            rate: ConvergenceRate::with_budget(max_flops),
             preconditioner: None,
             shadow: vec![],
             shadow_norm: 0.0,
@@ -62,32 +62,32 @@ impl Bicgstab {
             t: vec![],
             p_hat: vec![],
             s_hat: vec![],
-            last: None,
-            fresh: true,
+            previous: None,
+            just_restarted: true,
         }
     }
 
     /// See [`Method::step`](super::Method::step).
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Advance {
+    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         let work = self.next_work(problem);
         let Some(mut preconditioner) = self.preconditioner.take() else {
-            let built = Preconditioner::build(self.blueprint, MethodName::Bicgstab, problem);
-            return match built {
+            let result = Preconditioner::build(self.spec, MethodName::Bicgstab, problem);
+            return match result {
                 Ok((preconditioner, preparation)) => {
                     self.prepare(problem, preconditioner, preparation)
                 }
-                Err(instead) => instead,
+                Err(advance) => advance,
             };
         };
-        if let Some(why) = self.pace.objection(problem, iterate.norm, work) {
+        if let Some(reason) = self.rate.check_budget(problem, iterate.norm, work) {
             self.preconditioner = Some(preconditioner);
-            return Advance::Unaffordable(why);
+            return MethodStep::TooExpensive(reason);
         }
-        let broken = self.iterate(&mut preconditioner, problem, iterate);
+        let breakdown = self.iterate(&mut preconditioner, problem, iterate);
         self.preconditioner = Some(preconditioner);
-        match broken {
-            None => Advance::Iterated(work),
-            Some(quantity) => Advance::breakdown(MethodName::Bicgstab, problem, quantity),
+        match breakdown {
+            None => MethodStep::Iterated(work),
+            Some(quantity) => MethodStep::breakdown(MethodName::Bicgstab, problem, quantity),
         }
     }
 
@@ -96,7 +96,7 @@ impl Bicgstab {
         problem: &Problem,
         preconditioner: Preconditioner,
         preparation: Preparation,
-    ) -> Advance {
+    ) -> MethodStep {
         let n = problem.order();
         for vector in [&mut self.shadow, &mut self.p, &mut self.v, &mut self.t] {
             *vector = huge_pages::zeros(n);
@@ -106,7 +106,7 @@ impl Bicgstab {
             self.s_hat = huge_pages::zeros(n);
         }
         self.preconditioner = Some(preconditioner);
-        Advance::Prepared(preparation)
+        MethodStep::Prepared(preparation)
     }
 
     /// One iteration; names the quantity that vanished, if one did.
@@ -127,10 +127,10 @@ impl Bicgstab {
         };
         let alpha = rho / problem.product_dot(p_hat, &self.shadow, &mut self.v);
         if !alpha.is_finite() {
-            return self.start_again("r̂ · A M⁻¹ p");
+            return self.restart_after_breakdown("r̂ · A M⁻¹ p");
         }
         // From here on iterate.r is s = r − α v.
-        let half = match preconditioner {
+        let half_square = match preconditioner {
             Preconditioner::Jacobi(inverse) => {
                 half_step(alpha, &self.v, inverse, &mut iterate.r, &mut self.s_hat)
             }
@@ -140,7 +140,7 @@ impl Bicgstab {
                 kernel::add_scaled_square(&mut iterate.r, -alpha, &self.v)
             }
         };
-        let half_norm = kernel::norm_from_square(half, &iterate.r);
+        let half_norm = kernel::norm_from_square(half_square, &iterate.r);
         let s_hat = match preconditioner {
             Preconditioner::Identity => &iterate.r,
             Preconditioner::Jacobi(_) => &self.s_hat,
@@ -157,12 +157,12 @@ impl Bicgstab {
         if omega == 0.0 || !omega.is_finite() {
             kernel::add_scaled(&mut iterate.x, alpha, p_hat);
             iterate.track(half_norm);
-            let done = half_norm <= problem.threshold;
-            return if done { None } else { self.start_again("s · A M⁻¹ s") };
+            let converged = half_norm <= problem.threshold;
+            return if converged { None } else { self.restart_after_breakdown("s · A M⁻¹ s") };
         }
-        let [square, rho_next] = self.finish(preconditioner, alpha, omega, iterate);
+        let [square, rho_next] = self.finish_step(preconditioner, alpha, omega, iterate);
         iterate.track(kernel::norm_from_square(square, &iterate.r));
-        self.last = Some(Last { rho, alpha, omega, rho_next: Some(rho_next) });
+        self.previous = Some(Coefficients { rho, alpha, omega, rho_next: Some(rho_next) });
         None
     }
 
@@ -170,15 +170,15 @@ impl Bicgstab {
     /// Starts afresh where the shadow has worn out.
     fn next_direction(&mut self, preconditioner: &Preconditioner, iterate: &Iterate) -> f64 {
         let r = &iterate.r;
-        let known = self
-            .last
+        let current_rho = self
+            .previous
             .as_ref()
-            .map(|last| last.rho_next.unwrap_or_else(|| kernel::dot(&self.shadow, r)));
-        if let (Some(last), Some(rho)) = (&self.last, known)
-            && rho.abs() > SHADOW_MIN * self.shadow_norm * iterate.norm
+            .map(|previous| previous.rho_next.unwrap_or_else(|| kernel::dot(&self.shadow, r)));
+        if let (Some(previous), Some(rho)) = (&self.previous, current_rho)
+            && rho.abs() > MIN_SHADOW_COSINE * self.shadow_norm * iterate.norm
         {
-            let beta = (rho / last.rho) * (last.alpha / last.omega);
-            let (omega, v) = (last.omega, &self.v);
+            let beta = (rho / previous.rho) * (previous.alpha / previous.omega);
+            let (omega, v) = (previous.omega, &self.v);
             let next = |p: f64, i: usize| r[i] + beta * (p - omega * v[i]);
             match preconditioner {
                 Preconditioner::Jacobi(inverse) => {
@@ -195,7 +195,7 @@ impl Bicgstab {
                     });
                 }
             }
-            self.fresh = false;
+            self.just_restarted = false;
             return rho;
         }
         self.shadow.copy_from_slice(r);
@@ -208,26 +208,26 @@ impl Bicgstab {
             | Preconditioner::Multigrid(_) => self.p.copy_from_slice(r),
         }
         self.shadow_norm = iterate.norm;
-        self.fresh = true;
+        self.just_restarted = true;
         kernel::dot(r, r)
     }
 
     /// `x += α M⁻¹ p + ω M⁻¹ s` and `r = s − ω t` in one pass; returns `r · r` and `r̂ · r`.
-    fn finish(
+    fn finish_step(
         &self,
         preconditioner: &Preconditioner,
         alpha: f64,
         omega: f64,
         iterate: &mut Iterate,
     ) -> [f64; 2] {
-        let plain = matches!(preconditioner, Preconditioner::Identity);
-        let p_hat = if plain { &self.p } else { &self.p_hat };
+        let is_unpreconditioned = matches!(preconditioner, Preconditioner::Identity);
+        let p_hat = if is_unpreconditioned { &self.p } else { &self.p_hat };
         let (s_hat, t, shadow) = (&self.s_hat, &self.t, &self.shadow);
         let entries = 3 * self.p.len();
         kernel::fold_chunks_pair(&mut iterate.x, &mut iterate.r, entries, |start, x, r| {
             let range = start..start + x.len();
             let (p, t, shadow) = (&p_hat[range.clone()], &t[range.clone()], &shadow[range.clone()]);
-            if plain {
+            if is_unpreconditioned {
                 for i in 0..x.len() {
                     x[i] += alpha * p[i] + omega * r[i];
                     r[i] -= omega * t[i];
@@ -246,46 +246,48 @@ impl Bicgstab {
     }
 
     /// Forgets the directions after a breakdown; a breakdown of a fresh start is final.
-    fn start_again(&mut self, quantity: &'static str) -> Option<&'static str> {
-        self.last = None;
-        self.fresh.then_some(quantity)
+    fn restart_after_breakdown(&mut self, quantity: &'static str) -> Option<&'static str> {
+        self.previous = None;
+        self.just_restarted.then_some(quantity)
     }
 
     /// See [`Method::next_work`](super::Method::next_work).
     pub fn next_work(&self, problem: &Problem) -> Work {
         match &self.preconditioner {
-            None => self.blueprint.build_work(problem),
+            None => self.spec.build_work(problem),
             Some(preconditioner) => {
-                let half = problem.product_work() + preconditioner.apply_work();
-                half + half + problem.vector_work(9)
+                let half_square = problem.product_work() + preconditioner.apply_work();
+                half_square + half_square + problem.vector_work(9)
             }
         }
     }
 
-    pub fn residual_replaced(&mut self) {
-        if let Some(last) = &mut self.last {
-            last.rho_next = None;
+    pub fn on_residual_replaced(&mut self) {
+        if let Some(previous) = &mut self.previous {
+            previous.rho_next = None;
         }
     }
 
     pub fn restart(&mut self) {
-        self.pace.restart();
-        self.last = None;
+        self.rate.restart();
+        self.previous = None;
     }
 
-    /// See [`Method::follow_diagonal`](super::Method::follow_diagonal).
-    pub fn follow_diagonal(&mut self, rows: Rows, changed: &Diagonals) {
-        self.preconditioner.iter_mut().for_each(|known| known.follow_diagonal(rows, changed));
+    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
+        self.preconditioner
+            .iter_mut()
+            .for_each(|preconditioner| preconditioner.refresh_diagonal(rows, dirty));
     }
 
-    /// See [`Method::is_set_up`](super::Method::is_set_up).
-    pub fn is_set_up(&self) -> bool {
+    /// See [`Method::is_ready`](super::Method::is_ready).
+    pub fn is_ready(&self) -> bool {
         self.preconditioner.is_some()
     }
 
     /// See [`Method::next_step_bytes`](super::Method::next_step_bytes).
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
-        if self.is_set_up() { 0 } else { self.blueprint.peak_bytes(problem) }
+        if self.is_ready() { 0 } else { self.spec.peak_bytes(problem) }
     }
 
     pub fn memory_bytes(&self) -> u64 {

@@ -1,9 +1,9 @@
 //! Preconditioned conjugate gradients.
 
-use crate::method::pace::Pace;
-use crate::preconditioner::{Blueprint, Diagonals, Preconditioner};
+use crate::method::rate::ConvergenceRate;
+use crate::preconditioner::{DirtyDiagonal, Preconditioner, PreconditionerSpec};
 use crate::sparse::huge_pages;
-use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::kernel::{self, chunk_sum};
 use crate::sparse::system::Rows;
 use crate::types::options::MethodName;
@@ -24,8 +24,8 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 /// Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., Algorithm 9.1.
 #[derive(Debug)]
 pub(crate) struct Cg {
-    blueprint: Blueprint,
-    pace: Pace,
+    spec: PreconditionerSpec,
+    rate: ConvergenceRate,
     preconditioner: Option<Preconditioner>,
     p: Vec<f64>,
     /// `A p`.
@@ -41,10 +41,10 @@ pub(crate) struct Cg {
 }
 
 impl Cg {
-    pub fn new(blueprint: Blueprint, flops_max: f64) -> Self {
+    pub fn new(spec: PreconditionerSpec, max_flops: f64) -> Self {
         Self {
-            blueprint,
-            pace: Pace::within(flops_max),
+            spec,
+            rate: ConvergenceRate::with_budget(max_flops),
             preconditioner: None,
             p: vec![],
             q: vec![],
@@ -56,23 +56,23 @@ impl Cg {
     }
 
     /// See [`Method::step`](super::Method::step).
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Advance {
+    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         let work = self.next_work(problem);
         let Some(mut preconditioner) = self.preconditioner.take() else {
-            return self.prepare(problem).map_or_else(|instead| instead, Advance::Prepared);
+            return self.prepare(problem).map_or_else(|advance| advance, MethodStep::Prepared);
         };
-        if let Some(why) = self.pace.objection(problem, iterate.norm, work) {
+        if let Some(reason) = self.rate.check_budget(problem, iterate.norm, work) {
             self.preconditioner = Some(preconditioner);
-            return Advance::Unaffordable(why);
+            return MethodStep::TooExpensive(reason);
         }
         let failure = self.iterate(&mut preconditioner, problem, iterate);
         self.preconditioner = Some(preconditioner);
-        failure.map_or(Advance::Iterated(work), Advance::Failed)
+        failure.map_or(MethodStep::Iterated(work), MethodStep::Failed)
     }
 
-    fn prepare(&mut self, problem: &Problem) -> Result<Preparation, Advance> {
+    fn prepare(&mut self, problem: &Problem) -> Result<Preparation, MethodStep> {
         let (preconditioner, preparation) =
-            Preconditioner::build(self.blueprint, MethodName::Cg, problem)?;
+            Preconditioner::build(self.spec, MethodName::Cg, problem)?;
         let n = problem.order();
         self.p = huge_pages::zeros(n);
         self.q = huge_pages::zeros(n);
@@ -118,20 +118,20 @@ impl Cg {
             (Preconditioner::Identity, None) => kernel::dot(r, r),
             (Preconditioner::Jacobi(inverse), None) => weighted_square(r, inverse),
         };
-        let beta = match (self.rho, self.blueprint.is_variable()) {
+        let beta = match (self.rho, self.spec.is_variable()) {
             (None, _) => 0.0,
-            (Some(last), false) => rho / last,
+            (Some(previous_rho), false) => rho / previous_rho,
             (Some(_), true) => -kernel::dot(&self.z, &self.q) / self.curvature,
         };
         let entries = 2 * r.len();
         match preconditioner {
-            Preconditioner::Identity => combine(&mut self.p, beta, entries, |i| r[i]),
+            Preconditioner::Identity => update_direction(&mut self.p, beta, entries, |i| r[i]),
             Preconditioner::Jacobi(inverse) => {
-                combine(&mut self.p, beta, entries, |i| inverse[i] * r[i]);
+                update_direction(&mut self.p, beta, entries, |i| inverse[i] * r[i]);
             }
             Preconditioner::Incomplete(_) | Preconditioner::Multigrid(_) => {
                 let z = &self.z;
-                combine(&mut self.p, beta, entries, |i| z[i]);
+                update_direction(&mut self.p, beta, entries, |i| z[i]);
             }
         }
         rho
@@ -160,36 +160,38 @@ impl Cg {
     /// See [`Method::next_work`](super::Method::next_work).
     pub fn next_work(&self, problem: &Problem) -> Work {
         match &self.preconditioner {
-            None => self.blueprint.build_work(problem),
+            None => self.spec.build_work(problem),
             Some(preconditioner) => {
                 problem.product_work() + preconditioner.apply_work() + problem.vector_work(5)
             }
         }
     }
 
-    pub fn residual_replaced(&mut self) {
+    pub fn on_residual_replaced(&mut self) {
         self.rho_next = None;
     }
 
     pub fn restart(&mut self) {
-        self.pace.restart();
+        self.rate.restart();
         self.rho = None;
         self.rho_next = None;
     }
 
-    /// See [`Method::follow_diagonal`](super::Method::follow_diagonal).
-    pub fn follow_diagonal(&mut self, rows: Rows, changed: &Diagonals) {
-        self.preconditioner.iter_mut().for_each(|known| known.follow_diagonal(rows, changed));
+    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
+        self.preconditioner
+            .iter_mut()
+            .for_each(|preconditioner| preconditioner.refresh_diagonal(rows, dirty));
     }
 
-    /// See [`Method::is_set_up`](super::Method::is_set_up).
-    pub fn is_set_up(&self) -> bool {
+    /// See [`Method::is_ready`](super::Method::is_ready).
+    pub fn is_ready(&self) -> bool {
         self.preconditioner.is_some()
     }
 
     /// See [`Method::next_step_bytes`](super::Method::next_step_bytes).
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
-        if self.is_set_up() { 0 } else { self.blueprint.peak_bytes(problem) }
+        if self.is_ready() { 0 } else { self.spec.peak_bytes(problem) }
     }
 
     pub fn memory_bytes(&self) -> u64 {
@@ -199,7 +201,7 @@ impl Cg {
 }
 
 /// `p = z + β p` with `z` given entry by entry.
-fn combine(p: &mut [f64], beta: f64, entries: usize, z: impl Fn(usize) -> f64 + Sync) {
+fn update_direction(p: &mut [f64], beta: f64, entries: usize, z: impl Fn(usize) -> f64 + Sync) {
     kernel::fold_chunks(p, entries, |start, part| {
         for (offset, p) in part.iter_mut().enumerate() {
             *p = z(start + offset) + beta * *p;

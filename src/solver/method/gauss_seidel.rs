@@ -1,9 +1,9 @@
 //! Gauss-Seidel sweeps, forward or symmetric, with damping as the SOR or SSOR weight.
 
-use crate::preconditioner::{Diagonals, follow_diagonal, inverse_diagonal};
+use crate::preconditioner::{DirtyDiagonal, inverse_diagonal, refresh_diagonal};
 use crate::sparse::huge_pages;
-use crate::sparse::iterate::{Advance, Iterate, Problem};
-use crate::sparse::kernel::{self, CHUNK, Pair, Reach};
+use crate::sparse::iterate::{Iterate, MethodStep, Problem};
+use crate::sparse::kernel::{self, AccessPattern, CHUNK, Pair};
 use crate::sparse::system::Rows;
 use crate::types::options::Sweep;
 use crate::types::outcome::{Preparation, Work};
@@ -23,7 +23,7 @@ pub(crate) struct GaussSeidel {
     weight: f64,
     sweep: Sweep,
     /// `ω / aᵢᵢ`, empty before the first step: a division would sit in the chain from row to row.
-    factors: Vec<f64>,
+    scaled_inverse_diagonal: Vec<f64>,
     /// Each unknown after the sweep ahead and before it, `[ahead, iterate]`: one access fetches both.
     states: Vec<Pair>,
     is_ahead: bool,
@@ -31,57 +31,60 @@ pub(crate) struct GaussSeidel {
 
 impl GaussSeidel {
     pub fn new(weight: f64, sweep: Sweep) -> Self {
-        Self { weight, sweep, factors: vec![], states: vec![], is_ahead: false }
+        Self { weight, sweep, scaled_inverse_diagonal: vec![], states: vec![], is_ahead: false }
     }
 
     /// See [`Method::step`](super::Method::step).
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Advance {
-        if self.factors.is_empty() {
-            return Advance::Prepared(self.prepare(problem));
+    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
+        if self.scaled_inverse_diagonal.is_empty() {
+            return MethodStep::Prepared(self.prepare(problem));
         }
         let work = self.next_work(problem);
         if !self.is_ahead {
             self.states.iter_mut().zip(&iterate.x).for_each(|(state, x)| state.write([*x; 2]));
-            self.go_ahead(problem, &mut iterate.r);
+            self.sweep_ahead(problem, &mut iterate.r);
             self.is_ahead = true;
         }
         for (state, x) in self.states.iter_mut().zip(&mut iterate.x) {
             *x = state.0[0];
             state.write([*x; 2]);
         }
-        let square = self.go_ahead(problem, &mut iterate.r);
+        let square = self.sweep_ahead(problem, &mut iterate.r);
         iterate.norm = kernel::norm_from_square(square, &iterate.r);
-        iterate.is_true = true;
-        Advance::Iterated(work)
+        iterate.is_true_residual = true;
+        MethodStep::Iterated(work)
     }
 
     fn prepare(&mut self, problem: &Problem) -> Preparation {
         self.states = huge_pages::filled(Pair([0.0; 2]), problem.order());
-        self.factors = inverse_diagonal(problem.rows);
-        self.factors.iter_mut().for_each(|factor| *factor *= self.weight);
+        self.scaled_inverse_diagonal = inverse_diagonal(problem.rows);
+        self.scaled_inverse_diagonal.iter_mut().for_each(|factor| *factor *= self.weight);
         Preparation { description: "diagonal".to_owned(), work: problem.vector_work(1) }
     }
 
     /// Sweeps ahead, measures `r = b − A x` of the state before and returns `r · r`.
-    fn go_ahead(&mut self, problem: &Problem, r: &mut [f64]) -> f64 {
-        match problem.rows.reach() {
-            Reach::Cached => self.sweep::<{ Reach::CACHED }>(problem, r),
-            Reach::Streamed => self.sweep::<{ Reach::STREAMED }>(problem, r),
-            Reach::Scattered => self.sweep::<{ Reach::SCATTERED }>(problem, r),
+    fn sweep_ahead(&mut self, problem: &Problem, r: &mut [f64]) -> f64 {
+        match problem.rows.access_pattern() {
+            AccessPattern::Cached => self.sweep::<{ AccessPattern::CACHED }>(problem, r),
+            AccessPattern::Streamed => self.sweep::<{ AccessPattern::STREAMED }>(problem, r),
+            AccessPattern::Scattered => self.sweep::<{ AccessPattern::SCATTERED }>(problem, r),
         }
     }
 
-    fn sweep<const REACH: u8>(&mut self, problem: &Problem, r: &mut [f64]) -> f64 {
+    fn sweep<const ACCESS: u8>(&mut self, problem: &Problem, r: &mut [f64]) -> f64 {
         let n = problem.order();
-        let Self { sweep, factors, states, .. } = self;
-        assert!(problem.rows.count() == n && [factors.len(), states.len(), r.len()] == [n; 3]);
+        let Self { sweep, scaled_inverse_diagonal, states, .. } = self;
+        assert!(
+            problem.rows.count() == n
+                && [scaled_inverse_diagonal.len(), states.len(), r.len()] == [n; 3]
+        );
         let mut squares = 0.0;
-        for (number, part) in r.chunks_mut(CHUNK).enumerate() {
+        for (chunk_index, chunk) in r.chunks_mut(CHUNK).enumerate() {
             let mut square = 0.0;
-            for (offset, r) in part.iter_mut().enumerate() {
-                let i = number * CHUNK + offset;
+            for (offset, r) in chunk.iter_mut().enumerate() {
+                let i = chunk_index * CHUNK + offset;
                 // SAFETY: `i` is a position of `r`, and everything has length n.
-                *r = unsafe { correct_row::<REACH>(problem, factors, states, i) };
+                *r = unsafe { relax_row::<ACCESS>(problem, scaled_inverse_diagonal, states, i) };
                 square += *r * *r;
             }
             squares += square;
@@ -89,7 +92,7 @@ impl GaussSeidel {
         if *sweep == Sweep::Symmetric {
             for i in (0..n).rev() {
                 // SAFETY: `i` is below n, the length of everything.
-                unsafe { correct_row::<REACH>(problem, factors, states, i) };
+                unsafe { relax_row::<ACCESS>(problem, scaled_inverse_diagonal, states, i) };
             }
         }
         squares
@@ -97,13 +100,13 @@ impl GaussSeidel {
 
     /// See [`Method::next_work`](super::Method::next_work).
     pub fn next_work(&self, problem: &Problem) -> Work {
-        if self.factors.is_empty() {
+        if self.scaled_inverse_diagonal.is_empty() {
             return problem.vector_work(1);
         }
-        let once = problem.product_work() + problem.vector_work(2);
+        let one_sweep = problem.product_work() + problem.vector_work(2);
         let sweep = match self.sweep {
-            Sweep::Forward => once,
-            Sweep::Symmetric => once + once,
+            Sweep::Forward => one_sweep,
+            Sweep::Symmetric => one_sweep + one_sweep,
         };
         if self.is_ahead { sweep } else { sweep + sweep }
     }
@@ -113,20 +116,20 @@ impl GaussSeidel {
         self.is_ahead = false;
     }
 
-    /// See [`Method::follow_diagonal`](super::Method::follow_diagonal).
-    pub fn follow_diagonal(&mut self, rows: Rows, changed: &Diagonals) {
-        if self.is_set_up() {
-            follow_diagonal(&mut self.factors, self.weight, rows, changed);
+    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
+        if self.is_ready() {
+            refresh_diagonal(&mut self.scaled_inverse_diagonal, self.weight, rows, dirty);
         }
     }
 
-    /// See [`Method::is_set_up`](super::Method::is_set_up).
-    pub fn is_set_up(&self) -> bool {
-        !self.factors.is_empty()
+    /// See [`Method::is_ready`](super::Method::is_ready).
+    pub fn is_ready(&self) -> bool {
+        !self.scaled_inverse_diagonal.is_empty()
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        (8 * self.factors.capacity() + 16 * self.states.capacity()) as u64
+        (8 * self.scaled_inverse_diagonal.capacity() + 16 * self.states.capacity()) as u64
     }
 }
 
@@ -135,19 +138,19 @@ impl GaussSeidel {
 /// # Safety
 /// `i` is below n, and everything has length n.
 #[inline(always)]
-unsafe fn correct_row<const REACH: u8>(
+unsafe fn relax_row<const ACCESS: u8>(
     problem: &Problem,
-    factors: &[f64],
+    scaled_inverse_diagonal: &[f64],
     states: &mut [Pair],
     i: usize,
 ) -> f64 {
     // SAFETY: the caller's promise.
     unsafe {
-        let [ahead, before] = problem.rows.row_dot_pair::<REACH>(i, states);
+        let [ahead, before] = problem.rows.row_dot_pair::<ACCESS>(i, states);
         let rhs = *problem.rhs.get_unchecked(i);
         let state = states.get_unchecked_mut(i);
-        let [old, kept] = state.0;
-        state.write([old + factors.get_unchecked(i) * (rhs - ahead), kept]);
+        let [old, current] = state.0;
+        state.write([old + scaled_inverse_diagonal.get_unchecked(i) * (rhs - ahead), current]);
         rhs - before
     }
 }
@@ -161,7 +164,7 @@ mod tests {
     use crate::types::cancel::CancelToken;
 
     /// Sweeps as the definition has them, on a dense copy.
-    fn swept(system: &LinearSystem, weight: f64, sweep: Sweep, x: &mut [f64]) {
+    fn reference_sweep(system: &LinearSystem, weight: f64, sweep: Sweep, x: &mut [f64]) {
         let n = system.order();
         let backward = (0..n).rev().filter(|_| sweep == Sweep::Symmetric);
         for i in (0..n).chain(backward) {
@@ -175,11 +178,12 @@ mod tests {
 
     fn check(weight: f64, sweep: Sweep) {
         let system = gallery::diagonally_dominant(300, 1_500, 5).unwrap();
-        let unwanted = CancelToken::new();
-        let problem = Problem::new(system.rows(), system.rhs(), &unwanted);
+        let cancel = CancelToken::new();
+        let problem = Problem::new(system.rows(), system.rhs(), &cancel);
         let start = vec![0.5; 300];
         let r = vec![0.0; 300];
-        let mut iterate = Iterate { x: start.clone(), r, norm: f64::INFINITY, is_true: false };
+        let mut iterate =
+            Iterate { x: start.clone(), r, norm: f64::INFINITY, is_true_residual: false };
         let mut expected = start;
         let mut method = GaussSeidel::new(weight, sweep);
         method.step(&problem, &mut iterate);
@@ -187,18 +191,21 @@ mod tests {
             if step == 4 {
                 method.restart();
             }
-            swept(&system, weight, sweep, &mut expected);
+            reference_sweep(&system, weight, sweep, &mut expected);
             method.step(&problem, &mut iterate);
-            let far = |(found, expected): (&f64, &f64)| (found - expected).abs() > 1e-13;
-            assert!(!iterate.x.iter().zip(&expected).any(far), "{sweep:?} {weight}, step {step}");
-            let (claimed, r) = (iterate.norm, iterate.r.clone());
+            let differs = |(found, expected): (&f64, &f64)| (found - expected).abs() > 1e-13;
+            assert!(
+                !iterate.x.iter().zip(&expected).any(differs),
+                "{sweep:?} {weight}, step {step}"
+            );
+            let (reported, r) = (iterate.norm, iterate.r.clone());
             iterate.measure(&problem);
-            assert_eq!((claimed, &r), (iterate.norm, &iterate.r), "{sweep:?}, step {step}");
+            assert_eq!((reported, &r), (iterate.norm, &iterate.r), "{sweep:?}, step {step}");
         }
     }
 
     #[test]
-    fn each_step_is_one_sweep_and_its_residual_is_measured() {
+    fn each_step_is_one_sweep_with_a_true_residual() {
         for sweep in [Sweep::Forward, Sweep::Symmetric] {
             check(1.0, sweep);
             check(0.7, sweep);

@@ -1,7 +1,7 @@
 //! Restarted GMRES, preconditioned from the right.
 
-use crate::preconditioner::{Blueprint, Diagonals, Preconditioner};
-use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::preconditioner::{DirtyDiagonal, Preconditioner, PreconditionerSpec};
+use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::system::Rows;
 use crate::sparse::{huge_pages, kernel};
 use crate::types::options::MethodName;
@@ -10,10 +10,10 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 /// A new basis vector that keeps less than this of its length is orthogonalised a second time.
 ///
 /// Source: Daniel, Gragg, Kaufman and Stewart, *Math. Comp.* 30 (1976) 772.
-const CANCELLATION: f64 = 0.1;
+const REORTHOGONALIZATION_THRESHOLD: f64 = 0.1;
 
 /// Steps of the shortest cycle that is worth starting when memory is scarce.
-const CYCLE_MIN: usize = 5;
+const MIN_CYCLE_LEN: usize = 5;
 
 /// GMRES(m) for general `A`: the residual norm never grows.
 ///
@@ -28,7 +28,7 @@ const CYCLE_MIN: usize = 5;
 /// Algorithms 6.9 and 9.5; 9.6 (flexible) with multigrid, which rounds to f32: the `M⁻¹ vⱼ` are kept then.
 #[derive(Debug)]
 pub(crate) struct Gmres {
-    blueprint: Blueprint,
+    spec: PreconditionerSpec,
     preconditioner: Option<Preconditioner>,
     /// m; shortened by the set-up where the basis would not fit.
     restart: usize,
@@ -44,13 +44,13 @@ pub(crate) struct Gmres {
     /// (cosine, sine) of each column's rotation.
     rotations: Vec<(f64, f64)>,
     /// Rotated right-hand side `‖r₀‖ e₁`, one entry more than columns.
-    rotated: Vec<f64>,
+    rotated_rhs: Vec<f64>,
 }
 
 impl Gmres {
-    pub fn new(blueprint: Blueprint, restart: usize, max_memory_bytes: u64) -> Self {
+    pub fn new(spec: PreconditionerSpec, restart: usize, max_memory_bytes: u64) -> Self {
         Self {
-            blueprint,
+            spec,
             preconditioner: None,
             restart,
             max_memory_bytes,
@@ -59,67 +59,68 @@ impl Gmres {
             corrections: vec![],
             triangle: vec![],
             rotations: vec![],
-            rotated: vec![],
+            rotated_rhs: vec![],
         }
     }
 
     /// See [`Method::step`](super::Method::step).
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Advance {
+    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         let work = self.next_work(problem);
         let Some(mut preconditioner) = self.preconditioner.take() else {
-            return self.set_up(problem).map_or_else(|instead| instead, Advance::Prepared);
+            return self.prepare(problem).map_or_else(|advance| advance, MethodStep::Prepared);
         };
-        let vanished = self.iterate(&mut preconditioner, problem, iterate);
+        let broke_down = self.iterate(&mut preconditioner, problem, iterate);
         self.preconditioner = Some(preconditioner);
-        if vanished {
-            self.close_cycle(problem, iterate);
+        if broke_down {
+            self.finish_cycle(problem, iterate);
             let quantity = "the last pivot of the Hessenberg matrix";
-            return Advance::breakdown(MethodName::Gmres, problem, quantity);
+            return MethodStep::breakdown(MethodName::Gmres, problem, quantity);
         }
         if self.triangle.len() == self.cycle_len(problem) || iterate.norm <= problem.threshold {
-            self.close_cycle(problem, iterate);
+            self.finish_cycle(problem, iterate);
         }
-        Advance::Iterated(work)
+        MethodStep::Iterated(work)
     }
 
-    fn set_up(&mut self, problem: &Problem) -> Result<Preparation, Advance> {
-        let asked = self.cycle_len(problem);
-        let predicted_bytes = self.blueprint.predicted_bytes(problem);
-        self.reserve(problem, predicted_bytes).map_err(Advance::Failed)?;
+    fn prepare(&mut self, problem: &Problem) -> Result<Preparation, MethodStep> {
+        let requested = self.cycle_len(problem);
+        let predicted_bytes = self.spec.predicted_bytes(problem);
+        self.reserve(problem, predicted_bytes).map_err(MethodStep::Failed)?;
         let (preconditioner, mut preparation) =
-            Preconditioner::build(self.blueprint, MethodName::Gmres, problem)?;
-        let held_bytes = preconditioner.memory_bytes();
-        let fits = self.reserve(problem, held_bytes).map_err(Advance::Failed)?;
-        if fits < asked {
-            preparation.description +=
-                &format!("; restart shortened from {asked} to {fits} to fit max_memory_bytes");
+            Preconditioner::build(self.spec, MethodName::Gmres, problem)?;
+        let used_bytes = preconditioner.memory_bytes();
+        let reserved_steps = self.reserve(problem, used_bytes).map_err(MethodStep::Failed)?;
+        if reserved_steps < requested {
+            preparation.description += &format!(
+                "; restart shortened from {requested} to {reserved_steps} to fit max_memory_bytes"
+            );
         }
         self.preconditioner = Some(preconditioner);
         Ok(preparation)
     }
 
-    /// Sets memory aside for the longest cycle that fits beside `held_bytes`; returns its length.
+    /// Sets memory aside for the longest cycle that fits beside `used_bytes`; returns its length.
     ///
     /// # Errors
-    /// [`StopReason::OutOfMemoryBudget`] when not even [`CYCLE_MIN`] steps fit.
-    fn reserve(&mut self, problem: &Problem, held_bytes: u64) -> Result<usize, StopReason> {
+    /// [`StopReason::OutOfMemoryBudget`] when not even [`MIN_CYCLE_LEN`] steps fit.
+    fn reserve(&mut self, problem: &Problem, used_bytes: u64) -> Result<usize, StopReason> {
         let vector_bytes = 8 * problem.order() as u64;
         // One basis vector more than steps, and the corrections.
-        let vectors = |steps: u64| match self.blueprint.is_variable() {
+        let vectors = |steps: u64| match self.spec.is_variable() {
             true => 2 * steps + 1,
             false => steps + 2,
         };
         let bytes = |steps: usize| vector_bytes.saturating_mul(vectors(steps as u64));
-        let free_bytes = self.max_memory_bytes.saturating_sub(held_bytes);
-        let asked = self.cycle_len(problem);
-        let steps_max = match self.blueprint.is_variable() {
+        let free_bytes = self.max_memory_bytes.saturating_sub(used_bytes);
+        let requested = self.cycle_len(problem);
+        let max_steps = match self.spec.is_variable() {
             true => (free_bytes / vector_bytes).saturating_sub(1) / 2,
             false => (free_bytes / vector_bytes).saturating_sub(2),
         };
-        let steps = asked.min(usize::try_from(steps_max).unwrap_or(usize::MAX));
-        let least = asked.min(CYCLE_MIN);
-        if steps < least {
-            let needed_bytes = held_bytes.saturating_add(bytes(least));
+        let steps = requested.min(usize::try_from(max_steps).unwrap_or(usize::MAX));
+        let min_steps = requested.min(MIN_CYCLE_LEN);
+        if steps < min_steps {
+            let needed_bytes = used_bytes.saturating_add(bytes(min_steps));
             let limit_bytes = self.max_memory_bytes;
             return Err(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes });
         }
@@ -129,7 +130,7 @@ impl Gmres {
     }
 
     /// Moves `x` to the end of the cycle and measures `r` there.
-    pub fn close_cycle(&mut self, problem: &Problem, iterate: &mut Iterate) {
+    pub fn finish_cycle(&mut self, problem: &Problem, iterate: &mut Iterate) {
         iterate.x = self.form_solution(iterate);
         iterate.measure(problem);
         self.restart();
@@ -146,31 +147,31 @@ impl Gmres {
             self.begin_cycle(iterate);
         }
         let column = self.triangle.len();
-        let kept = if self.blueprint.is_variable() { column } else { 0 };
-        if self.corrections.len() == kept {
+        let slot = if self.spec.is_variable() { column } else { 0 };
+        if self.corrections.len() == slot {
             self.corrections.push(huge_pages::zeros(problem.order()));
         }
-        let correction = &mut self.corrections[kept];
+        let correction = &mut self.corrections[slot];
         preconditioner.apply(&self.basis[column], correction);
         if self.basis.len() == column + 1 {
             self.basis.push(huge_pages::zeros(problem.order()));
         }
-        let (known, fresh) = self.basis.split_at_mut(column + 1);
-        let w = &mut fresh[0];
+        let (previous, next) = self.basis.split_at_mut(column + 1);
+        let w = &mut next[0];
         problem.product(correction, w);
         let mut projections = vec![0.0; column + 1];
-        let [before, mut after] = orthogonalise(known, w, &mut projections);
-        if after < CANCELLATION * before {
-            [_, after] = orthogonalise(known, w, &mut projections);
+        let [before, mut after] = orthogonalize(previous, w, &mut projections);
+        if after < REORTHOGONALIZATION_THRESHOLD * before {
+            [_, after] = orthogonalize(previous, w, &mut projections);
         }
         // What is left of a vector inside the span is rounding, not a direction.
         if after <= 4.0 * f64::EPSILON * before {
             after = 0.0;
         } else {
-            normalise(w, after);
+            normalize(w, after);
         }
-        self.rotate(projections, after, before);
-        let Some(&last) = self.rotated.last() else { return true };
+        self.apply_givens(projections, after, before);
+        let Some(&last) = self.rotated_rhs.last() else { return true };
         iterate.track(last.abs());
         self.triangle[column][column] == 0.0
     }
@@ -182,32 +183,32 @@ impl Gmres {
         }
         let norm = iterate.norm;
         self.basis[0].copy_from_slice(&iterate.r);
-        normalise(&mut self.basis[0], norm);
-        self.rotated = vec![norm];
+        normalize(&mut self.basis[0], norm);
+        self.rotated_rhs = vec![norm];
         self.rotations.clear();
     }
 
     /// Adds a Hessenberg column to the QR factorisation by Givens rotations.
-    fn rotate(&mut self, mut column: Vec<f64>, below: f64, scale: f64) {
+    fn apply_givens(&mut self, mut column: Vec<f64>, subdiagonal: f64, scale: f64) {
         for (k, &(cosine, sine)) in self.rotations.iter().enumerate() {
             let (upper, lower) = (column[k], column[k + 1]);
             column[k] = cosine * upper + sine * lower;
             column[k + 1] = cosine * lower - sine * upper;
         }
         let last = column.len() - 1;
-        let length = column[last].hypot(below);
+        let length = column[last].hypot(subdiagonal);
         // A pivot at rounding level of its column counts as zero: the system it closes is singular.
         let (cosine, sine) = if length <= f64::EPSILON * scale {
             column[last] = 0.0;
             (1.0, 0.0)
         } else {
-            let rotation = (column[last] / length, below / length);
+            let rotation = (column[last] / length, subdiagonal / length);
             column[last] = length;
             rotation
         };
-        let g = self.rotated[last];
-        self.rotated[last] = cosine * g;
-        self.rotated.push(-sine * g);
+        let g = self.rotated_rhs[last];
+        self.rotated_rhs[last] = cosine * g;
+        self.rotated_rhs.push(-sine * g);
         self.rotations.push((cosine, sine));
         self.triangle.push(column);
     }
@@ -217,12 +218,12 @@ impl Gmres {
     }
 
     /// m.
-    pub fn cycle(&self) -> u64 {
+    pub fn restart_len(&self) -> u64 {
         self.restart as u64
     }
 
-    /// See [`Method::holds_back`](super::Method::holds_back).
-    pub fn holds_back(&self) -> bool {
+    /// See [`Method::has_deferred_solution`](super::Method::has_deferred_solution).
+    pub fn has_deferred_solution(&self) -> bool {
         !self.triangle.is_empty()
     }
 
@@ -234,7 +235,7 @@ impl Gmres {
         let Some(preconditioner) = self.preconditioner.as_mut().filter(|_| columns > 0) else {
             return x;
         };
-        if self.blueprint.is_variable() {
+        if self.spec.is_variable() {
             for (coefficient, correction) in y.iter().zip(&self.corrections) {
                 kernel::add_scaled(&mut x, *coefficient, correction);
             }
@@ -251,14 +252,14 @@ impl Gmres {
     }
 
     /// The work of [`form_solution`](Self::form_solution).
-    pub fn form_work(&self, problem: &Problem) -> Work {
+    pub fn form_solution_work(&self, problem: &Problem) -> Work {
         problem.vector_work(self.triangle.len() as u64 + 2)
     }
 
     /// Solves the triangular system for `y`. A column with a zero pivot contributes nothing.
     fn coefficients(&self) -> Vec<f64> {
         let columns = self.triangle.len();
-        let mut y = self.rotated[..columns].to_vec();
+        let mut y = self.rotated_rhs[..columns].to_vec();
         for k in (0..columns).rev() {
             let pivot = self.triangle[k][k];
             y[k] = if pivot == 0.0 { 0.0 } else { y[k] / pivot };
@@ -272,14 +273,14 @@ impl Gmres {
     /// See [`Method::next_work`](super::Method::next_work).
     pub fn next_work(&self, problem: &Problem) -> Work {
         let Some(preconditioner) = &self.preconditioner else {
-            return self.blueprint.build_work(problem);
+            return self.spec.build_work(problem);
         };
         let column = self.triangle.len() as u64;
         let step = problem.product_work()
             + preconditioner.apply_work()
             + problem.vector_work(2 * column + 4);
         if self.triangle.len() + 1 == self.cycle_len(problem) {
-            return step + self.form_work(problem) + problem.product_work();
+            return step + self.form_solution_work(problem) + problem.product_work();
         }
         step
     }
@@ -287,36 +288,38 @@ impl Gmres {
     pub fn restart(&mut self) {
         self.triangle.clear();
         self.rotations.clear();
-        self.rotated.clear();
+        self.rotated_rhs.clear();
     }
 
-    /// See [`Method::follow_diagonal`](super::Method::follow_diagonal).
-    pub fn follow_diagonal(&mut self, rows: Rows, changed: &Diagonals) {
-        self.preconditioner.iter_mut().for_each(|known| known.follow_diagonal(rows, changed));
+    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
+        self.preconditioner
+            .iter_mut()
+            .for_each(|preconditioner| preconditioner.refresh_diagonal(rows, dirty));
     }
 
-    /// See [`Method::is_set_up`](super::Method::is_set_up).
-    pub fn is_set_up(&self) -> bool {
+    /// See [`Method::is_ready`](super::Method::is_ready).
+    pub fn is_ready(&self) -> bool {
         self.preconditioner.is_some()
     }
 
     /// See [`Method::next_step_bytes`](super::Method::next_step_bytes).
     pub fn next_step_bytes(&self, problem: &Problem) -> u64 {
-        if self.is_set_up() { 0 } else { self.blueprint.peak_bytes(problem) }
+        if self.is_ready() { 0 } else { self.spec.peak_bytes(problem) }
     }
 
     pub fn memory_bytes(&self) -> u64 {
         let entries = self.triangle.iter().map(Vec::capacity).sum::<usize>();
-        let small = 8 * entries as u64;
+        let triangle_bytes = 8 * entries as u64;
         self.reserved_bytes
-            + small
+            + triangle_bytes
             + self.preconditioner.as_ref().map_or(0, Preconditioner::memory_bytes)
     }
 }
 
 /// Classical Gram-Schmidt of `w` against `basis`, adding to `projections`; returns `‖w‖₂` before and
 /// after. The basis is read twice, four vectors at a time, whatever its length.
-fn orthogonalise(basis: &[Vec<f64>], w: &mut [f64], projections: &mut [f64]) -> [f64; 2] {
+fn orthogonalize(basis: &[Vec<f64>], w: &mut [f64], projections: &mut [f64]) -> [f64; 2] {
     let (dots, square) = kernel::dots_and_square(basis, w);
     let before = kernel::norm_from_square(square, w);
     let square = kernel::subtract_combination(w, basis, &dots);
@@ -325,7 +328,7 @@ fn orthogonalise(basis: &[Vec<f64>], w: &mut [f64], projections: &mut [f64]) -> 
 }
 
 /// `v / length`, with one division where its inverse is in range.
-fn normalise(v: &mut [f64], length: f64) {
+fn normalize(v: &mut [f64], length: f64) {
     let inverse = 1.0 / length;
     if inverse.is_normal() {
         v.iter_mut().for_each(|value| *value *= inverse);
@@ -345,14 +348,15 @@ mod tests {
     use crate::types::options::PreconditionerName;
 
     /// The largest departure of `VᵀV` from the identity after `steps`.
-    fn departure(system: &LinearSystem, steps: usize) -> f64 {
-        let unwanted = CancelToken::new();
-        let problem = Problem::new(system.rows(), system.rhs(), &unwanted);
+    fn orthogonality_loss(system: &LinearSystem, steps: usize) -> f64 {
+        let cancel = CancelToken::new();
+        let problem = Problem::new(system.rows(), system.rhs(), &cancel);
         let r = system.rhs().to_vec();
         let norm = kernel::norm2(&r);
-        let mut iterate = Iterate { x: vec![0.0; r.len()], r, norm, is_true: true };
-        let blueprint = Blueprint { name: PreconditionerName::None, symmetry: Symmetry::General };
-        let mut gmres = Gmres::new(blueprint, steps + 1, u64::MAX);
+        let mut iterate = Iterate { x: vec![0.0; r.len()], r, norm, is_true_residual: true };
+        let spec =
+            PreconditionerSpec { name: PreconditionerName::None, symmetry: Symmetry::General };
+        let mut gmres = Gmres::new(spec, steps + 1, u64::MAX);
         (0..=steps).for_each(|_| drop(gmres.step(&problem, &mut iterate)));
         let basis = &gmres.basis[..=steps];
         let mut largest = 0.0_f64;
@@ -366,11 +370,11 @@ mod tests {
     }
 
     #[test]
-    fn the_basis_stays_semi_orthonormal() {
+    fn basis_stays_semi_orthonormal() {
         let dominant = gallery::diagonally_dominant(900, 4_500, 1).unwrap();
         let grid = gallery::poisson_2d(30, 2).unwrap();
         for (system, steps) in [(&dominant, 40), (&grid, 80)] {
-            let found = departure(system, steps);
+            let found = orthogonality_loss(system, steps);
             assert!(found < f64::EPSILON.sqrt(), "{found:e}");
         }
     }

@@ -1,7 +1,7 @@
 //! Damped Jacobi: every row is corrected by its own residual over its diagonal.
 
-use crate::preconditioner::{Diagonals, follow_diagonal, inverse_diagonal};
-use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::preconditioner::{DirtyDiagonal, inverse_diagonal, refresh_diagonal};
+use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::kernel;
 use crate::sparse::system::Rows;
 use crate::types::outcome::{Preparation, Work};
@@ -16,24 +16,24 @@ use crate::types::outcome::{Preparation, Work};
 pub(crate) struct Jacobi {
     damping: f64,
     /// `ω / aᵢᵢ`, empty before the first step.
-    factors: Vec<f64>,
+    scaled_inverse_diagonal: Vec<f64>,
 }
 
 impl Jacobi {
     pub fn new(damping: f64) -> Self {
-        Self { damping, factors: vec![] }
+        Self { damping, scaled_inverse_diagonal: vec![] }
     }
 
     /// See [`Method::step`](super::Method::step).
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Advance {
-        if self.factors.is_empty() {
-            self.factors = inverse_diagonal(problem.rows);
-            self.factors.iter_mut().for_each(|factor| *factor *= self.damping);
+    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
+        if self.scaled_inverse_diagonal.is_empty() {
+            self.scaled_inverse_diagonal = inverse_diagonal(problem.rows);
+            self.scaled_inverse_diagonal.iter_mut().for_each(|factor| *factor *= self.damping);
             let description = "inverse diagonal".to_owned();
-            return Advance::Prepared(Preparation { description, work: problem.vector_work(1) });
+            return MethodStep::Prepared(Preparation { description, work: problem.vector_work(1) });
         }
         let work = self.next_work(problem);
-        let (factors, r) = (&self.factors, &iterate.r);
+        let (factors, r) = (&self.scaled_inverse_diagonal, &iterate.r);
         kernel::fold_chunks(&mut iterate.x, r.len(), |start, x| {
             let range = start..start + x.len();
             for ((x, factor), r) in x.iter_mut().zip(&factors[range.clone()]).zip(&r[range]) {
@@ -42,30 +42,30 @@ impl Jacobi {
             []
         });
         iterate.measure(problem);
-        Advance::Iterated(work)
+        MethodStep::Iterated(work)
     }
 
     /// See [`Method::next_work`](super::Method::next_work).
     pub fn next_work(&self, problem: &Problem) -> Work {
-        if self.factors.is_empty() {
+        if self.scaled_inverse_diagonal.is_empty() {
             return problem.vector_work(1);
         }
         problem.product_work() + problem.vector_work(2)
     }
 
-    /// See [`Method::follow_diagonal`](super::Method::follow_diagonal).
-    pub fn follow_diagonal(&mut self, rows: Rows, changed: &Diagonals) {
-        if self.is_set_up() {
-            follow_diagonal(&mut self.factors, self.damping, rows, changed);
+    /// See [`Method::refresh_diagonal`](super::Method::refresh_diagonal).
+    pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
+        if self.is_ready() {
+            refresh_diagonal(&mut self.scaled_inverse_diagonal, self.damping, rows, dirty);
         }
     }
 
-    /// See [`Method::is_set_up`](super::Method::is_set_up).
-    pub fn is_set_up(&self) -> bool {
-        !self.factors.is_empty()
+    /// See [`Method::is_ready`](super::Method::is_ready).
+    pub fn is_ready(&self) -> bool {
+        !self.scaled_inverse_diagonal.is_empty()
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        8 * self.factors.capacity() as u64
+        8 * self.scaled_inverse_diagonal.capacity() as u64
     }
 }

@@ -1,24 +1,24 @@
 //! The methods, each a struct with one `step()`, behind one closed enum. Owns the dispatch; the engine
 //! decides when to stop, `hybrid` which method to take.
 
-pub(crate) mod apart;
 mod bicgstab;
 mod cg;
 pub(crate) mod choice;
 mod gauss_seidel;
 mod gmres;
+pub(crate) mod graph_shape;
 pub(crate) mod hybrid;
 mod jacobi;
 pub(crate) mod monitor;
-pub(crate) mod neighbourhood;
-mod pace;
+mod rate;
+pub(crate) mod setup;
 pub(crate) mod snapshot;
-pub(crate) mod watch;
+pub(crate) mod stall;
 
-use crate::direct::{Direct, Pin, Shape};
+use crate::direct::{DirectSolver, Pin, SymmetryClass};
 use crate::preconditioner::amg::Symmetry;
-use crate::preconditioner::{Blueprint, Diagonals};
-use crate::sparse::iterate::{Advance, Iterate, Problem};
+use crate::preconditioner::{DirtyDiagonal, PreconditionerSpec};
+use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::system::Rows;
 use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::Work;
@@ -38,35 +38,37 @@ pub(crate) enum Method {
     Cg(Cg),
     Bicgstab(Bicgstab),
     Gmres(Gmres),
-    Direct(Box<Direct>),
+    Direct(Box<DirectSolver>),
 }
 
 impl Method {
     /// The method a candidate names. O(1): vectors are allocated by the first step.
-    pub fn of(candidate: &Candidate, options: &Options) -> Self {
-        let blueprint = blueprint(candidate);
+    pub fn new(candidate: &Candidate, options: &Options) -> Self {
+        let spec = preconditioner_spec(candidate);
         match candidate.method {
             MethodName::Jacobi => Self::Jacobi(Jacobi::new(hybrid::damping(options))),
             MethodName::GaussSeidel => {
                 Self::GaussSeidel(GaussSeidel::new(hybrid::damping(options), options.sweep))
             }
-            MethodName::Cg => Self::Cg(Cg::new(blueprint, candidate.flops_max)),
-            MethodName::Bicgstab => Self::Bicgstab(Bicgstab::new(blueprint, candidate.flops_max)),
+            MethodName::Cg => Self::Cg(Cg::new(spec, candidate.max_flops)),
+            MethodName::Bicgstab => Self::Bicgstab(Bicgstab::new(spec, candidate.max_flops)),
             MethodName::Gmres => {
-                Self::Gmres(Gmres::new(blueprint, options.restart, options.max_memory_bytes))
+                Self::Gmres(Gmres::new(spec, options.restart, options.max_memory_bytes))
             }
-            MethodName::Direct | MethodName::Hybrid => Self::Direct(Box::new(Direct::new(
+            MethodName::Direct | MethodName::Hybrid => Self::Direct(Box::new(DirectSolver::new(
                 candidate.shape,
                 options.max_memory_bytes,
-                candidate.flops_max,
+                candidate.max_flops,
             ))),
         }
     }
 
     /// This method before another set-up, with what it can keep of this one: a factorisation keeps its ordering.
-    pub fn renewed(&self) -> Option<Self> {
+    pub fn reuse_ordering(&self) -> Option<Self> {
         match self {
-            Self::Direct(method) => method.renewed().map(|renewed| Self::Direct(Box::new(renewed))),
+            Self::Direct(method) => {
+                method.reuse_ordering().map(|reuse_ordering| Self::Direct(Box::new(reuse_ordering)))
+            }
             Self::Jacobi(_)
             | Self::GaussSeidel(_)
             | Self::Cg(_)
@@ -76,9 +78,9 @@ impl Method {
     }
 
     /// An entry of `A` is another than when this was set up.
-    pub fn entry_changed(&mut self) {
+    pub fn mark_stale(&mut self) {
         match self {
-            Self::Direct(method) => method.entry_changed(),
+            Self::Direct(method) => method.mark_stale(),
             Self::Jacobi(_)
             | Self::GaussSeidel(_)
             | Self::Cg(_)
@@ -88,14 +90,14 @@ impl Method {
     }
 
     /// Tells a factorization not to look for a null space.
-    pub fn take_as_regular(&mut self) {
+    pub fn assume_nonsingular(&mut self) {
         if let Self::Direct(method) = self {
-            method.take_as_regular();
+            method.assume_nonsingular();
         }
     }
 
     /// One set-up or one iteration.
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Advance {
+    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         match self {
             Self::Jacobi(method) => method.step(problem, iterate),
             Self::GaussSeidel(method) => method.step(problem, iterate),
@@ -119,33 +121,33 @@ impl Method {
     }
 
     /// Follows changes of the diagonal, where it is all that the set-up knows of `A`. O(changes).
-    pub fn follow_diagonal(&mut self, rows: Rows, changed: &Diagonals) {
+    pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         match self {
-            Self::Jacobi(method) => method.follow_diagonal(rows, changed),
-            Self::GaussSeidel(method) => method.follow_diagonal(rows, changed),
-            Self::Cg(method) => method.follow_diagonal(rows, changed),
-            Self::Bicgstab(method) => method.follow_diagonal(rows, changed),
-            Self::Gmres(method) => method.follow_diagonal(rows, changed),
+            Self::Jacobi(method) => method.refresh_diagonal(rows, dirty),
+            Self::GaussSeidel(method) => method.refresh_diagonal(rows, dirty),
+            Self::Cg(method) => method.refresh_diagonal(rows, dirty),
+            Self::Bicgstab(method) => method.refresh_diagonal(rows, dirty),
+            Self::Gmres(method) => method.refresh_diagonal(rows, dirty),
             Self::Direct(_) => {}
         }
     }
 
     /// Whether the next [`step`](Self::step) is an iteration and no set-up.
-    pub fn is_set_up(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         match self {
-            Self::Jacobi(method) => method.is_set_up(),
-            Self::GaussSeidel(method) => method.is_set_up(),
-            Self::Cg(method) => method.is_set_up(),
-            Self::Bicgstab(method) => method.is_set_up(),
-            Self::Gmres(method) => method.is_set_up(),
-            Self::Direct(method) => method.is_set_up(),
+            Self::Jacobi(method) => method.is_ready(),
+            Self::GaussSeidel(method) => method.is_ready(),
+            Self::Cg(method) => method.is_ready(),
+            Self::Bicgstab(method) => method.is_ready(),
+            Self::Gmres(method) => method.is_ready(),
+            Self::Direct(method) => method.is_ready(),
         }
     }
 
     /// Whether `iterate.x` lags behind the tracked norm (GMRES inside a cycle).
-    pub fn holds_back(&self) -> bool {
+    pub fn has_deferred_solution(&self) -> bool {
         match self {
-            Self::Gmres(method) => method.holds_back(),
+            Self::Gmres(method) => method.has_deferred_solution(),
             Self::Jacobi(_)
             | Self::GaussSeidel(_)
             | Self::Cg(_)
@@ -172,14 +174,16 @@ impl Method {
     }
 
     /// Whether a factorization has refined `x` to its last digits.
-    pub fn has_refined_fully(&self) -> bool {
+    pub fn is_fully_refined(&self) -> bool {
         matches!(self, Self::Direct(method) if method.has_converged())
     }
 
     /// Brings `x` and `r` up to date where the method holds them back.
-    pub fn settle(&mut self, problem: &Problem, iterate: &mut Iterate) {
+    pub fn sync_iterate(&mut self, problem: &Problem, iterate: &mut Iterate) {
         match self {
-            Self::Gmres(method) if method.holds_back() => method.close_cycle(problem, iterate),
+            Self::Gmres(method) if method.has_deferred_solution() => {
+                method.finish_cycle(problem, iterate)
+            }
             Self::Gmres(_)
             | Self::Jacobi(_)
             | Self::GaussSeidel(_)
@@ -189,7 +193,7 @@ impl Method {
         }
     }
 
-    /// The current `x` where the method [holds it back](Self::holds_back).
+    /// The current `x` where the method [holds it back](Self::has_deferred_solution).
     pub fn form_solution(&mut self, iterate: &Iterate) -> Vec<f64> {
         match self {
             Self::Gmres(method) => method.form_solution(iterate),
@@ -202,9 +206,9 @@ impl Method {
     }
 
     /// The work of [`form_solution`](Self::form_solution).
-    pub fn form_work(&self, problem: &Problem) -> Work {
+    pub fn form_solution_work(&self, problem: &Problem) -> Work {
         match self {
-            Self::Gmres(method) => method.form_work(problem),
+            Self::Gmres(method) => method.form_solution_work(problem),
             Self::Jacobi(_)
             | Self::GaussSeidel(_)
             | Self::Cg(_)
@@ -214,10 +218,10 @@ impl Method {
     }
 
     /// `r` was measured afresh for the same `x`; conjugate directions stay.
-    pub fn residual_replaced(&mut self) {
+    pub fn on_residual_replaced(&mut self) {
         match self {
-            Self::Cg(method) => method.residual_replaced(),
-            Self::Bicgstab(method) => method.residual_replaced(),
+            Self::Cg(method) => method.on_residual_replaced(),
+            Self::Bicgstab(method) => method.on_residual_replaced(),
             Self::Gmres(method) => method.restart(),
             Self::Jacobi(_) | Self::GaussSeidel(_) | Self::Direct(_) => {}
         }
@@ -236,14 +240,14 @@ impl Method {
     }
 
     /// Iterations without a new best residual after which the method counts as stalled.
-    pub fn patience(&self, order: usize) -> u64 {
+    pub fn stall_window(&self, order: usize) -> u64 {
         match self {
             Self::Jacobi(_) | Self::GaussSeidel(_) => 200,
             // The residual norm of CG may wander for about √κ iterations before it falls.
             Self::Cg(_) => (order as u64).clamp(100, 2_000),
             Self::Bicgstab(_) => 300,
             // A cycle may make no progress before its last step, so two whole cycles are watched.
-            Self::Gmres(method) => 2 * method.cycle() + 50,
+            Self::Gmres(method) => 2 * method.restart_len() + 50,
             Self::Direct(_) => 3,
         }
     }
@@ -273,19 +277,16 @@ impl Method {
     }
 }
 
-fn blueprint(candidate: &Candidate) -> Blueprint {
+fn preconditioner_spec(candidate: &Candidate) -> PreconditionerSpec {
     let symmetry = match candidate.shape {
-        Shape::SymmetricPositiveDiagonal | Shape::Symmetric => Symmetry::Symmetric,
-        Shape::General => Symmetry::General,
+        SymmetryClass::SymmetricPositiveDiagonal | SymmetryClass::Symmetric => Symmetry::Symmetric,
+        SymmetryClass::General => Symmetry::General,
     };
-    Blueprint { name: candidate.preconditioner, symmetry }
+    PreconditionerSpec { name: candidate.preconditioner, symmetry }
 }
 
 /// Names that [`PreconditionerName::None`] and the others have in reasons.
-pub(crate) fn with_preconditioner(
-    method: MethodName,
-    preconditioner: PreconditionerName,
-) -> String {
+pub(crate) fn method_label(method: MethodName, preconditioner: PreconditionerName) -> String {
     match preconditioner {
         PreconditionerName::None => method.to_string(),
         PreconditionerName::Jacobi | PreconditionerName::Ilu | PreconditionerName::Amg => {

@@ -22,12 +22,12 @@ impl Snapshot {
     }
 
     /// Bytes that a snapshot takes.
-    pub fn bytes_of(order: usize, nonzeros: usize) -> u64 {
+    pub fn predicted_bytes(order: usize, nonzeros: usize) -> u64 {
         12 * (nonzeros + order + 1) as u64
     }
 
     pub fn rows(&self) -> Rows<'_> {
-        Rows::of(&self.matrix)
+        Rows::from_matrix(&self.matrix)
     }
 
     /// Length n.
@@ -37,6 +37,6 @@ impl Snapshot {
 
     /// Bytes held.
     pub fn memory_bytes(&self) -> u64 {
-        Self::bytes_of(self.rhs.len(), self.matrix.nnz())
+        Self::predicted_bytes(self.rhs.len(), self.matrix.nnz())
     }
 }

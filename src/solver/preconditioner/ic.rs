@@ -4,7 +4,7 @@
 //! A positive definite matrix can still meet a non-positive pivot. Then `A + α diag(A)` is factorised
 //! instead, with α from 10⁻³ upwards (Manteuffel 1980), and the preparation says so.
 
-use crate::preconditioner::ilu::{self, IncompleteFactor, Pivots};
+use crate::preconditioner::ilu::{self, IncompleteFactor, PivotRule};
 use crate::sparse::iterate::Problem;
 use crate::types::options::PreconditionerName;
 use crate::types::outcome::{Preparation, StopReason};
@@ -15,29 +15,29 @@ const SHIFTS: [f64; 6] = [0.0, 1e-3, 1e-2, 1e-1, 1.0, 10.0];
 /// IC(0), shifted if need be.
 ///
 /// # Errors
-/// [`StopReason::Unsuited`] when even the largest shift leaves a non-positive pivot.
-pub(super) fn factor(problem: &Problem) -> Result<(IncompleteFactor, Preparation), StopReason> {
+/// [`StopReason::Unsuitable`] when even the largest shift leaves a non-positive pivot.
+pub(super) fn factorize(problem: &Problem) -> Result<(IncompleteFactor, Preparation), StopReason> {
     let mut work = crate::types::outcome::Work::default();
-    let mut evidence = String::new();
+    let mut detail = String::new();
     for shift in SHIFTS {
         work += ilu::build_work(problem.rows);
-        match IncompleteFactor::compute(problem.rows, shift, Pivots::Positive) {
-            Ok(factor) => {
-                let description = describe(&factor, shift, &evidence);
-                return Ok((factor, Preparation { description, work }));
+        match IncompleteFactor::compute(problem.rows, shift, PivotRule::Positive) {
+            Ok(factorize) => {
+                let description = describe(&factorize, shift, &detail);
+                return Ok((factorize, Preparation { description, work }));
             }
-            Err(bad) => {
-                evidence = format!("pivot {} of IC(0) is {:.3e}", bad.row, bad.value);
+            Err(pivot) => {
+                detail = format!("pivot {} of IC(0) is {:.3e}", pivot.row, pivot.value);
             }
         }
     }
-    Err(StopReason::Unsuited { preconditioner: PreconditionerName::Ilu, evidence })
+    Err(StopReason::Unsuitable { preconditioner: PreconditionerName::Ilu, evidence: detail })
 }
 
-fn describe(factor: &IncompleteFactor, shift: f64, evidence: &str) -> String {
+fn describe(factor: &IncompleteFactor, shift: f64, detail: &str) -> String {
     let entries = factor.entries();
     if shift == 0.0 {
         return format!("IC(0), {entries} entries");
     }
-    format!("IC(0) of A + {shift} diag(A), {entries} entries, because without the shift {evidence}")
+    format!("IC(0) of A + {shift} diag(A), {entries} entries, because without the shift {detail}")
 }

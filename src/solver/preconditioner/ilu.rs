@@ -5,19 +5,19 @@
 use std::ops::Range;
 
 use crate::sparse::iterate::Problem;
-use crate::sparse::kernel::{self, Reach};
+use crate::sparse::kernel::{self, AccessPattern};
 use crate::sparse::system::Rows;
 use crate::types::options::PreconditionerName;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
 /// A pivot below this fraction of its row's largest entry counts as vanished.
-const PIVOT_MIN: f64 = 1e-14;
+const MIN_PIVOT: f64 = 1e-14;
 
 /// Entries of a row of a triangle that are added without a jump.
-const MASKED: usize = 4;
+const MASKED_ENTRIES: usize = 4;
 
-/// Keeps the first of [`MASKED`] numbers, and drops the others, from wherever it is entered.
-static MASKS: [u64; 2 * MASKED] = [!0, !0, !0, !0, 0, 0, 0, 0];
+/// Keeps the first of [`MASKED_ENTRIES`] numbers, and drops the others, from wherever it is entered.
+static MASKS: [u64; 2 * MASKED_ENTRIES] = [!0, !0, !0, !0, 0, 0, 0, 0];
 
 /// Strict triangle in compressed rows.
 #[derive(Debug, Default)]
@@ -39,14 +39,14 @@ pub(crate) struct IncompleteFactor {
 
 /// Why a factorisation stopped.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct BadPivot {
+pub(super) struct PivotError {
     pub row: usize,
     pub value: f64,
 }
 
 /// Which pivots are acceptable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pivots {
+pub(super) enum PivotRule {
     NonZero,
     Positive,
 }
@@ -54,12 +54,13 @@ pub(super) enum Pivots {
 /// ILU(0) of a general matrix.
 ///
 /// # Errors
-/// [`StopReason::Unsuited`] when a pivot vanishes.
+/// [`StopReason::Unsuitable`] when a pivot vanishes.
 pub(super) fn factor(problem: &Problem) -> Result<(IncompleteFactor, Preparation), StopReason> {
-    let factor = IncompleteFactor::compute(problem.rows, 0.0, Pivots::NonZero).map_err(|bad| {
-        let evidence = format!("the pivot of row {} of ILU(0) vanishes", bad.row);
-        StopReason::Unsuited { preconditioner: PreconditionerName::Ilu, evidence }
-    })?;
+    let factor =
+        IncompleteFactor::compute(problem.rows, 0.0, PivotRule::NonZero).map_err(|pivot| {
+            let evidence = format!("the pivot of row {} of ILU(0) vanishes", pivot.row);
+            StopReason::Unsuitable { preconditioner: PreconditionerName::Ilu, evidence }
+        })?;
     let description = format!("ILU(0), {} entries", factor.entries());
     Ok((factor, Preparation { description, work: build_work(problem.rows) }))
 }
@@ -75,7 +76,7 @@ pub(super) fn build_work(rows: Rows) -> Work {
 pub(super) fn predicted_bytes(rows: Rows) -> u64 {
     let n = rows.count() as u64;
     let (lower, upper) = triangle_entries(rows);
-    12 * (lower + upper + 2 * MASKED) as u64 + 2 * 4 * (n + 1) + 8 * n
+    12 * (lower + upper + 2 * MASKED_ENTRIES) as u64 + 2 * 4 * (n + 1) + 8 * n
 }
 
 /// Entries left and right of a full diagonal.
@@ -87,16 +88,20 @@ fn triangle_entries(rows: Rows) -> (usize, usize) {
 
 impl IncompleteFactor {
     /// Factorises `A + shift · diag(A)` on the pattern of `A`.
-    pub(super) fn compute(rows: Rows, shift: f64, pivots: Pivots) -> Result<Self, BadPivot> {
+    pub(super) fn compute(
+        rows: Rows,
+        shift: f64,
+        pivot_rule: PivotRule,
+    ) -> Result<Self, PivotError> {
         let n = rows.count();
-        let mut factor = Self::with_room(rows);
-        let is_scattered = rows.reach() == Reach::Scattered;
+        let mut factor = Self::with_capacity_for(rows);
+        let is_scattered = rows.access_pattern() == AccessPattern::Scattered;
         // Row being eliminated: value by column, and the stamp of the row that put it there.
         let mut row_values = vec![0.0; n];
         let mut stamps = vec![u32::MAX; n];
         for i in 0..n {
             if is_scattered {
-                factor.ask_ahead(rows, i);
+                factor.prefetch_rows(rows, i);
             }
             let (cols, values) = rows.row(i);
             let mut largest = 0.0_f64;
@@ -106,55 +111,59 @@ impl IncompleteFactor {
                 largest = largest.max(value.abs());
             }
             if stamps[i] != i as u32 {
-                return Err(BadPivot { row: i, value: 0.0 });
+                return Err(PivotError { row: i, value: 0.0 });
             }
             row_values[i] += shift * row_values[i];
             factor.eliminate(i, cols, &mut row_values, &stamps);
             let pivot = row_values[i];
-            let acceptable = match pivots {
-                Pivots::NonZero => pivot.abs() > PIVOT_MIN * largest,
-                Pivots::Positive => pivot > PIVOT_MIN * largest,
+            let acceptable = match pivot_rule {
+                PivotRule::NonZero => pivot.abs() > MIN_PIVOT * largest,
+                PivotRule::Positive => pivot > MIN_PIVOT * largest,
             };
             if !acceptable || !pivot.is_finite() {
-                return Err(BadPivot { row: i, value: pivot });
+                return Err(PivotError { row: i, value: pivot });
             }
-            factor.store(i, cols, &row_values, pivot);
+            factor.push_row(i, cols, &row_values, pivot);
         }
-        factor.lower.close();
-        factor.upper.close();
+        factor.lower.pad();
+        factor.upper.pad();
         Ok(factor)
     }
 
     /// Asks for the rows of `U` that the next rows of `A` will need. Where columns are scattered, waiting
     /// for them is most of the factorisation.
     #[inline]
-    fn ask_ahead(&self, rows: Rows, i: usize) {
+    fn prefetch_rows(&self, rows: Rows, i: usize) {
         const POINTERS_AHEAD: usize = 16;
         const ENTRIES_AHEAD: usize = 8;
-        let known = |ahead: usize| {
+        let lower_cols = |ahead: usize| {
             let row = (i + ahead).min(rows.count() - 1);
             rows.cols(row).iter().map(|&k| k as usize).take_while(move |&k| k < i)
         };
-        for k in known(POINTERS_AHEAD) {
+        for k in lower_cols(POINTERS_AHEAD) {
             kernel::prefetch(&self.upper.pointers, k);
             kernel::prefetch(&self.inverse_pivots, k);
         }
-        for k in known(ENTRIES_AHEAD) {
+        for k in lower_cols(ENTRIES_AHEAD) {
             let first = self.upper.pointers[k] as usize;
             kernel::prefetch(&self.upper.cols, first);
             kernel::prefetch(&self.upper.values, first);
         }
     }
 
-    fn with_room(rows: Rows) -> Self {
+    fn with_capacity_for(rows: Rows) -> Self {
         let n = rows.count();
-        let triangle = |room| {
+        let triangle = |capacity| {
             let mut pointers = Vec::with_capacity(n + 1);
             pointers.push(0);
-            Triangle { pointers, cols: Vec::with_capacity(room), values: Vec::with_capacity(room) }
+            Triangle {
+                pointers,
+                cols: Vec::with_capacity(capacity),
+                values: Vec::with_capacity(capacity),
+            }
         };
         let (lower, upper) = triangle_entries(rows);
-        let (lower, upper) = (triangle(lower + MASKED), triangle(upper + MASKED));
+        let (lower, upper) = (triangle(lower + MASKED_ENTRIES), triangle(upper + MASKED_ENTRIES));
         Self { lower, upper, inverse_pivots: Vec::with_capacity(n) }
     }
 
@@ -176,7 +185,7 @@ impl IncompleteFactor {
         }
     }
 
-    fn store(&mut self, i: usize, cols: &[u32], row_values: &[f64], pivot: f64) {
+    fn push_row(&mut self, i: usize, cols: &[u32], row_values: &[f64], pivot: f64) {
         let inverse = 1.0 / pivot;
         for &col in cols {
             let value = row_values[col as usize];
@@ -221,9 +230,9 @@ impl IncompleteFactor {
         unsafe {
             for i in 0..n {
                 let range = self.lower.range::<STREAMED, 1>(i);
-                let (far, near) = self.lower.split_last(range, i.wrapping_sub(1));
-                let mut value = *r.get_unchecked(i) - self.lower.sum(far, z);
-                if let Some(k) = near {
+                let (rest, adjacent) = self.lower.split_last(range, i.wrapping_sub(1));
+                let mut value = *r.get_unchecked(i) - self.lower.dot(rest, z);
+                if let Some(k) = adjacent {
                     value -= self.lower.values.get_unchecked(k) * last;
                 }
                 *z.get_unchecked_mut(i) = value;
@@ -231,10 +240,10 @@ impl IncompleteFactor {
             }
             for i in (0..n).rev() {
                 let range = self.upper.range::<STREAMED, -1>(i);
-                let (near, far) = self.upper.split_first(range, i + 1);
+                let (adjacent, rest) = self.upper.split_first(range, i + 1);
                 let scaled = *z.get_unchecked(i) * self.inverse_pivots.get_unchecked(i);
-                let mut value = scaled - self.upper.sum(far, z);
-                if let Some(k) = near {
+                let mut value = scaled - self.upper.dot(rest, z);
+                if let Some(k) = adjacent {
                     value -= self.upper.values.get_unchecked(k) * last;
                 }
                 *z.get_unchecked_mut(i) = value;
@@ -312,17 +321,17 @@ impl Triangle {
         }
     }
 
-    /// `Σ tᵢⱼ zⱼ` over the entries at `range`. The first [`MASKED`] are taken without a jump, however few
+    /// `Σ tᵢⱼ zⱼ` over the entries at `range`. The first [`MASKED_ENTRIES`] are taken without a jump, however few
     /// there are: the lengths of the rows of a triangle follow no pattern, and a jump that is guessed
     /// wrongly costs as much as ten entries.
     ///
     /// # Safety
-    /// `range` lies inside the entry arrays, [`close`](Self::close) was called, and every column is below
+    /// `range` lies inside the entry arrays, [`pad`](Self::pad) was called, and every column is below
     /// `z.len()`.
     #[inline(always)]
-    unsafe fn sum(&self, range: Range<usize>, z: &[f64]) -> f64 {
+    unsafe fn dot(&self, range: Range<usize>, z: &[f64]) -> f64 {
         let Range { start, end } = range;
-        let masks = &MASKS[MASKED - (end - start).min(MASKED)..][..MASKED];
+        let masks = &MASKS[MASKED_ENTRIES - (end - start).min(MASKED_ENTRIES)..][..MASKED_ENTRIES];
         let mut sums = [0.0; 2];
         // SAFETY: the caller's promise; `close` put MASKED entries behind the last row.
         unsafe {
@@ -330,7 +339,7 @@ impl Triangle {
                 let term = self.term(start + offset, z);
                 sums[offset % 2] += f64::from_bits(term.to_bits() & mask);
             }
-            for k in start + MASKED..end {
+            for k in start + MASKED_ENTRIES..end {
                 sums[k % 2] += self.term(k, z);
             }
         }
@@ -338,9 +347,9 @@ impl Triangle {
     }
 
     /// Puts as many zeros behind the last row as [`sum`](Self::sum) may read beyond a row.
-    fn close(&mut self) {
-        self.cols.extend([0; MASKED]);
-        self.values.extend([0.0; MASKED]);
+    fn pad(&mut self) {
+        self.cols.extend([0; MASKED_ENTRIES]);
+        self.values.extend([0.0; MASKED_ENTRIES]);
     }
 
     /// `tᵢⱼ zⱼ` of the entry at `k`.
@@ -374,7 +383,7 @@ mod tests {
         let values = (0..n * n).map(|k| entry(k / n, k % n)).collect();
         let rhs: Vec<f64> = (0..n).map(|i| 1.0 + i as f64).collect();
         let system = LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs).unwrap();
-        let factor = IncompleteFactor::compute(system.rows(), 0.0, Pivots::NonZero).unwrap();
+        let factor = IncompleteFactor::compute(system.rows(), 0.0, PivotRule::NonZero).unwrap();
         let (mut x, mut r) = (vec![f64::NAN; n], vec![0.0; n]);
         factor.solve(system.rhs(), &mut x);
         system.rows().residual(&x, system.rhs(), &mut r);
@@ -383,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn factors_without_fill_are_exact_whatever_the_length_of_a_row() {
+    fn factors_are_exact_when_there_is_no_fill() {
         for n in 1..=13 {
             check_exact(n, |_, _| true);
             check_exact(n, |i, j| i.abs_diff(j) == 1);
@@ -393,9 +402,9 @@ mod tests {
     }
 
     #[test]
-    fn entries_count_what_is_stored_of_the_matrix() {
+    fn entry_count_equals_matrix_nonzeros() {
         let system = gallery::poisson_2d(20, 1).unwrap();
-        let factor = IncompleteFactor::compute(system.rows(), 0.0, Pivots::Positive).unwrap();
+        let factor = IncompleteFactor::compute(system.rows(), 0.0, PivotRule::Positive).unwrap();
         assert_eq!(factor.entries(), system.nonzeros());
     }
 }

@@ -6,22 +6,22 @@ use crate::sparse::{huge_pages, kernel};
 /// `1 / aᵢᵢ` for every row; the diagonal must be free of zeros.
 pub(crate) fn inverse_diagonal(rows: Rows) -> Vec<f64> {
     let mut inverse = huge_pages::zeros(rows.count());
-    follow_diagonal(&mut inverse, 1.0, rows, &Diagonals::All);
+    refresh_diagonal(&mut inverse, 1.0, rows, &DirtyDiagonal::All);
     inverse
 }
 
 /// Rows whose diagonal entry has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Diagonals {
+pub(crate) enum DirtyDiagonal {
     Rows(Vec<u32>),
     All,
 }
 
-impl Diagonals {
+impl DirtyDiagonal {
     /// More than this are not told apart any more.
-    const ROWS_MAX: usize = 1 << 15;
+    const MAX_ROWS: usize = 1 << 15;
 
-    pub const fn none() -> Self {
+    pub const fn empty() -> Self {
         Self::Rows(vec![])
     }
 
@@ -29,9 +29,9 @@ impl Diagonals {
         matches!(self, Self::Rows(rows) if rows.is_empty())
     }
 
-    pub fn note(&mut self, row: usize) {
+    pub fn mark(&mut self, row: usize) {
         match self {
-            Self::Rows(rows) if rows.len() < Self::ROWS_MAX => rows.push(row as u32),
+            Self::Rows(rows) if rows.len() < Self::MAX_ROWS => rows.push(row as u32),
             Self::Rows(_) => *self = Self::All,
             Self::All => {}
         }
@@ -47,14 +47,15 @@ impl Diagonals {
 }
 
 /// Makes `scale / aᵢᵢ` true again in the rows that have changed; the diagonal must be free of zeros.
-pub(crate) fn follow_diagonal(inverse: &mut [f64], scale: f64, rows: Rows, changed: &Diagonals) {
-    let of_row = |i: usize| scale / rows.diagonal(i).expect("methods refuse a missing diagonal");
-    match changed {
-        Diagonals::Rows(changed) => {
-            changed.iter().for_each(|&i| inverse[i as usize] = of_row(i as usize));
+pub(crate) fn refresh_diagonal(inverse: &mut [f64], scale: f64, rows: Rows, dirty: &DirtyDiagonal) {
+    let scaled_inverse =
+        |i: usize| scale / rows.diagonal(i).expect("methods refuse a missing diagonal");
+    match dirty {
+        DirtyDiagonal::Rows(dirty) => {
+            dirty.iter().for_each(|&i| inverse[i as usize] = scaled_inverse(i as usize));
         }
-        Diagonals::All => {
-            inverse.iter_mut().enumerate().for_each(|(i, inverse)| *inverse = of_row(i));
+        DirtyDiagonal::All => {
+            inverse.iter_mut().enumerate().for_each(|(i, inverse)| *inverse = scaled_inverse(i));
         }
     }
 }
@@ -78,19 +79,19 @@ mod tests {
     use crate::gallery;
 
     #[test]
-    fn few_changes_and_more_than_are_told_apart_lead_to_the_inverse_of_the_diagonal() {
+    fn refresh_diagonal_is_exact_below_and_above_the_row_limit() {
         let system = gallery::diagonally_dominant(40_000, 80_000, 3).unwrap();
         let expected = inverse_diagonal(system.rows());
-        for count in [0, 1, 100, Diagonals::ROWS_MAX, Diagonals::ROWS_MAX + 1, 40_000] {
+        for count in [0, 1, 100, DirtyDiagonal::MAX_ROWS, DirtyDiagonal::MAX_ROWS + 1, 40_000] {
             let mut inverse = expected.clone();
-            let mut changed = Diagonals::none();
+            let mut dirty = DirtyDiagonal::empty();
             for (row, inverse) in inverse.iter_mut().enumerate().take(count) {
                 *inverse = f64::NAN;
-                changed.note(row);
+                dirty.mark(row);
             }
-            assert_eq!(changed.is_empty(), count == 0);
-            assert!(changed.count(40_000) >= count);
-            follow_diagonal(&mut inverse, 1.0, system.rows(), &changed);
+            assert_eq!(dirty.is_empty(), count == 0);
+            assert!(dirty.count(40_000) >= count);
+            refresh_diagonal(&mut inverse, 1.0, system.rows(), &dirty);
             assert_eq!(inverse, expected, "{count} changes");
         }
     }

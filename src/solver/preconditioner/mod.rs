@@ -8,17 +8,17 @@ mod jacobi;
 mod multigrid;
 
 use crate::preconditioner::amg::{Hierarchy, Symmetry};
-use crate::sparse::iterate::{Advance, Problem};
+use crate::sparse::iterate::{MethodStep, Problem};
 use crate::sparse::system::Rows;
 use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Preparation, StopReason, Work};
 
 pub(crate) use ilu::IncompleteFactor;
-pub(crate) use jacobi::{Diagonals, follow_diagonal, inverse_diagonal};
+pub(crate) use jacobi::{DirtyDiagonal, inverse_diagonal, refresh_diagonal};
 
 /// Which `M` to set up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Blueprint {
+pub(crate) struct PreconditionerSpec {
     pub name: PreconditionerName,
     /// What is known of `A`.
     pub symmetry: Symmetry,
@@ -44,37 +44,37 @@ impl Preconditioner {
     /// beside the method's vectors is allocated; a pivot vanished, IC(0) found `A` too far from positive
     /// definite, multigrid does not suit it; or nobody wanted it any more.
     pub fn build(
-        blueprint: Blueprint,
+        spec: PreconditionerSpec,
         method: MethodName,
         problem: &Problem,
-    ) -> Result<(Self, Preparation), Advance> {
-        let Blueprint { name, symmetry } = blueprint;
-        let vectors_bytes = vectors_of(method, name) * 8 * problem.order() as u64;
-        let described =
+    ) -> Result<(Self, Preparation), MethodStep> {
+        let PreconditionerSpec { name, symmetry } = spec;
+        let vectors_bytes = work_vector_count(method, name) * 8 * problem.order() as u64;
+        let make_report =
             |description: &str, work| Preparation { description: description.to_owned(), work };
         // Multigrid asks for its memory piece by piece.
         if name != PreconditionerName::Amg {
-            blueprint.check_memory(vectors_bytes, problem).map_err(Advance::Failed)?;
+            spec.check_memory(vectors_bytes, problem).map_err(MethodStep::Failed)?;
         }
         match (name, method) {
             (PreconditionerName::None, _) => {
-                Ok((Self::Identity, described("no preconditioner", Work::default())))
+                Ok((Self::Identity, make_report("no preconditioner", Work::default())))
             }
             (PreconditionerName::Jacobi, _) => Ok((
                 Self::Jacobi(inverse_diagonal(problem.rows)),
-                described("inverse diagonal", problem.vector_work(1)),
+                make_report("inverse diagonal", problem.vector_work(1)),
             )),
             (PreconditionerName::Ilu, MethodName::Cg) => {
-                let (factor, preparation) = ic::factor(problem).map_err(Advance::Failed)?;
+                let (factor, preparation) = ic::factorize(problem).map_err(MethodStep::Failed)?;
                 Ok((Self::Incomplete(factor), preparation))
             }
             (PreconditionerName::Ilu, _) => {
-                let (factor, preparation) = ilu::factor(problem).map_err(Advance::Failed)?;
+                let (factor, preparation) = ilu::factor(problem).map_err(MethodStep::Failed)?;
                 Ok((Self::Incomplete(factor), preparation))
             }
             (PreconditionerName::Amg, _) => {
                 let (hierarchy, preparation) =
-                    multigrid::hierarchy(method, symmetry, vectors_bytes, problem)?;
+                    multigrid::build_hierarchy(method, symmetry, vectors_bytes, problem)?;
                 Ok((Self::Multigrid(Box::new(hierarchy)), preparation))
             }
         }
@@ -91,9 +91,9 @@ impl Preconditioner {
     }
 
     /// Follows changes of the diagonal, where it is all that `M` knows of `A`.
-    pub fn follow_diagonal(&mut self, rows: Rows, changed: &Diagonals) {
+    pub fn refresh_diagonal(&mut self, rows: Rows, dirty: &DirtyDiagonal) {
         match self {
-            Self::Jacobi(inverse) => jacobi::follow_diagonal(inverse, 1.0, rows, changed),
+            Self::Jacobi(inverse) => jacobi::refresh_diagonal(inverse, 1.0, rows, dirty),
             Self::Identity | Self::Incomplete(_) | Self::Multigrid(_) => {}
         }
     }
@@ -121,7 +121,7 @@ impl Preconditioner {
     }
 }
 
-impl Blueprint {
+impl PreconditionerSpec {
     /// What [`memory_bytes`](Preconditioner::memory_bytes) will be once `M` is set up; about, for
     /// multigrid. O(1), or O(n) for ILU.
     pub fn predicted_bytes(self, problem: &Problem) -> u64 {
@@ -172,10 +172,10 @@ impl Blueprint {
 
 /// How many vectors of length n a method keeps beside `x`, `r` and `M`. The basis of GMRES is its own
 /// to predict, because it can be shortened.
-fn vectors_of(method: MethodName, name: PreconditionerName) -> u64 {
-    let keeps_z = matches!(name, PreconditionerName::Ilu | PreconditionerName::Amg);
+fn work_vector_count(method: MethodName, name: PreconditionerName) -> u64 {
+    let stores_z = matches!(name, PreconditionerName::Ilu | PreconditionerName::Amg);
     match method {
-        MethodName::Cg => 2 + u64::from(keeps_z),
+        MethodName::Cg => 2 + u64::from(stores_z),
         MethodName::Bicgstab => 4 + 2 * u64::from(name != PreconditionerName::None),
         MethodName::Jacobi
         | MethodName::GaussSeidel

@@ -1,8 +1,8 @@
 //! A cycle of algebraic multigrid as a preconditioner. Owns what its refusals mean to a solve; set-up and
 //! cycle are `amg`'s.
 
-use crate::preconditioner::amg::{AmgRefusal, Hierarchy, Symmetry};
-use crate::sparse::iterate::{Advance, Problem};
+use crate::preconditioner::amg::{AmgError, Hierarchy, Symmetry};
+use crate::sparse::iterate::{MethodStep, Problem};
 use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Preparation, StopReason};
 
@@ -10,22 +10,23 @@ use crate::types::outcome::{Preparation, StopReason};
 ///
 /// # Errors
 /// What the step reports instead: that the matrix is refused, or that the set-up was left off.
-pub(super) fn hierarchy(
+pub(super) fn build_hierarchy(
     method: MethodName,
     symmetry: Symmetry,
     vectors_bytes: u64,
     problem: &Problem,
-) -> Result<(Hierarchy, Preparation), Advance> {
+) -> Result<(Hierarchy, Preparation), MethodStep> {
     let limit_bytes = problem.max_memory_bytes.saturating_sub(vectors_bytes);
-    let built = Hierarchy::build_unless(problem.rows, symmetry, limit_bytes, problem.unwanted);
-    let hierarchy = built.map_err(|refusal| refused(refusal, method, vectors_bytes, problem))?;
-    let description = describe(&hierarchy);
+    let result = Hierarchy::build_cancellable(problem.rows, symmetry, limit_bytes, problem.cancel);
+    let build_hierarchy =
+        result.map_err(|error| error_to_advance(error, method, vectors_bytes, problem))?;
+    let description = describe(&build_hierarchy);
     let work = Hierarchy::build_work(problem.rows.values.len() as u64);
-    Ok((hierarchy, Preparation { description, work }))
+    Ok((build_hierarchy, Preparation { description, work }))
 }
 
 fn describe(hierarchy: &Hierarchy) -> String {
-    let levels = hierarchy.sizes();
+    let levels = hierarchy.level_sizes();
     let coarsest = levels.last().map_or(0, |level| level.rows);
     format!(
         "multigrid of {} levels down to {coarsest} rows, {:.2} times the entries of A",
@@ -34,37 +35,37 @@ fn describe(hierarchy: &Hierarchy) -> String {
     )
 }
 
-fn refused(
-    refusal: AmgRefusal,
+fn error_to_advance(
+    error: AmgError,
     method: MethodName,
     vectors_bytes: u64,
     problem: &Problem,
-) -> Advance {
-    let unsuited = |refusal: AmgRefusal| StopReason::Unsuited {
+) -> MethodStep {
+    let unsuitable = |error: AmgError| StopReason::Unsuitable {
         preconditioner: PreconditionerName::Amg,
-        evidence: refusal.to_string(),
+        evidence: error.to_string(),
     };
-    Advance::Failed(match refusal {
-        AmgRefusal::Unwanted => {
-            let description = refusal.to_string();
-            return Advance::Prepared(Preparation { description, work: problem.vector_work(1) });
+    MethodStep::Failed(match error {
+        AmgError::Cancelled => {
+            let description = error.to_string();
+            return MethodStep::Prepared(Preparation { description, work: problem.vector_work(1) });
         }
-        AmgRefusal::OutOfMemoryBudget { needed_bytes, .. } => StopReason::OutOfMemoryBudget {
+        AmgError::OutOfMemoryBudget { needed_bytes, .. } => StopReason::OutOfMemoryBudget {
             needed_bytes: needed_bytes.saturating_add(vectors_bytes),
             limit_bytes: problem.max_memory_bytes,
         },
         // Both prove, up to the rounding of f32, that A is not positive definite.
-        AmgRefusal::Indefinite { .. } | AmgRefusal::OffDiagonal { .. }
+        AmgError::Indefinite { .. } | AmgError::LargeOffDiagonal { .. }
             if method == MethodName::Cg =>
         {
-            let evidence = refusal.to_string();
+            let evidence = error.to_string();
             StopReason::Indefinite { method, iteration: problem.iteration, evidence }
         }
-        AmgRefusal::Indefinite { .. }
-        | AmgRefusal::OffDiagonal { .. }
-        | AmgRefusal::Diagonal { .. }
-        | AmgRefusal::PositiveOffDiagonals { .. }
-        | AmgRefusal::Singular { .. }
-        | AmgRefusal::Densified { .. } => unsuited(refusal),
+        AmgError::Indefinite { .. }
+        | AmgError::LargeOffDiagonal { .. }
+        | AmgError::NonPositiveDiagonal { .. }
+        | AmgError::PositiveOffDiagonals { .. }
+        | AmgError::Singular { .. }
+        | AmgError::ExcessiveFill { .. } => unsuitable(error),
     })
 }

@@ -4,12 +4,12 @@
 //! Stored zeros stay: an entry that is zero today may be changed tomorrow, and the pattern is what
 //! later changes of the matrix refer to. Zeros of a dense array are not entries.
 
-mod faults;
+mod validation;
 
-pub use faults::matrix_faults;
-pub(crate) use faults::{check_values, size_faults};
+pub use validation::matrix_errors;
+pub(crate) use validation::{check_values, shape_errors};
 
-use crate::sparse::system::{CsrMatrix, MatrixArrays, SystemFault, SystemMember};
+use crate::sparse::system::{CsrMatrix, MatrixArrays, SystemError, SystemField};
 
 /// Checks the arrays of a `rows` by `cols` matrix and converts them into compressed rows.
 ///
@@ -24,39 +24,39 @@ pub fn assemble(
     rows: usize,
     cols: usize,
     arrays: MatrixArrays,
-) -> Result<CsrMatrix, Vec<SystemFault>> {
-    let faults = matrix_faults(rows, cols, &arrays);
-    if !faults.is_empty() {
-        return Err(faults);
+) -> Result<CsrMatrix, Vec<SystemError>> {
+    let errors = matrix_errors(rows, cols, &arrays);
+    if !errors.is_empty() {
+        return Err(errors);
     }
     let compressed = match arrays {
         MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
-            Compressed { pointers: row_pointers, indices: col_indices, values }
+            CompressedArrays { pointers: row_pointers, indices: col_indices, values }
         }
         MatrixArrays::CompressedColumns { col_pointers, row_indices, values } => {
-            transposed(rows, &col_pointers, &row_indices, &values)
+            transpose(rows, &col_pointers, &row_indices, &values)
         }
         MatrixArrays::Coordinates { row_indices, col_indices, values } => {
-            gathered(rows, row_indices, col_indices, values)
+            coo_to_csr(rows, row_indices, col_indices, values)
         }
-        MatrixArrays::Dense { values } => sparse_of_dense(rows, cols, values),
+        MatrixArrays::Dense { values } => dense_to_csr(rows, cols, values),
     };
-    Ok(summed(compressed)?.into_matrix(rows, cols))
+    Ok(sum_duplicates(compressed)?.into_matrix(rows, cols))
 }
 
 /// Compressed lines whose arrays agree: `indices[pointers[i]..pointers[i + 1]]` belong to line `i`.
-pub(crate) struct Compressed {
+pub(crate) struct CompressedArrays {
     pub pointers: Vec<u32>,
     pub indices: Vec<u32>,
     pub values: Vec<f64>,
 }
 
-impl Compressed {
+impl CompressedArrays {
     /// Whether each line has ascending indices, none of them twice.
-    fn ascends(&self) -> bool {
+    fn is_canonical(&self) -> bool {
         self.pointers.windows(2).all(|pair| {
             let line = &self.indices[pair[0] as usize..pair[1] as usize];
-            line.is_sorted_by(|one, next| one < next)
+            line.is_sorted_by(|previous, next| previous < next)
         })
     }
 
@@ -69,49 +69,53 @@ impl Compressed {
 /// Turns compressed lines around: what was index becomes line. Stable, so indices ascend afterwards.
 ///
 /// O(nnz + `across`) time; `across` is the bound of the indices.
-pub(crate) fn transposed(
-    across: usize,
+pub(crate) fn transpose(
+    minor_dim: usize,
     pointers: &[u32],
     indices: &[u32],
     values: &[f64],
-) -> Compressed {
-    let mut next = line_starts(across, indices);
-    let mut turned_indices = vec![0; indices.len()];
-    let mut turned_values = vec![0.0; values.len()];
+) -> CompressedArrays {
+    let mut next = start_offsets(minor_dim, indices);
+    let mut transposed_indices = vec![0; indices.len()];
+    let mut transposed_values = vec![0.0; values.len()];
     for (line, pair) in (0..).zip(pointers.windows(2)) {
         for entry in pair[0] as usize..pair[1] as usize {
             let slot = &mut next[indices[entry] as usize];
-            turned_indices[*slot as usize] = line;
-            turned_values[*slot as usize] = values[entry];
+            transposed_indices[*slot as usize] = line;
+            transposed_values[*slot as usize] = values[entry];
             *slot += 1;
         }
     }
-    Compressed { pointers: closed(next), indices: turned_indices, values: turned_values }
+    CompressedArrays {
+        pointers: ends_to_pointers(next),
+        indices: transposed_indices,
+        values: transposed_values,
+    }
 }
 
 /// Sorts coordinates into rows, each row in order of arrival.
-fn gathered(
+fn coo_to_csr(
     rows: usize,
     row_indices: Vec<u32>,
     col_indices: Vec<u32>,
     values: Vec<f64>,
-) -> Compressed {
-    let mut next = line_starts(rows, &row_indices);
+) -> CompressedArrays {
+    let mut next = start_offsets(rows, &row_indices);
     let mut indices = vec![0; values.len()];
-    let mut held = vec![0.0; values.len()];
+    let mut csr_values = vec![0.0; values.len()];
     for ((row, col), value) in row_indices.into_iter().zip(col_indices).zip(values) {
         let slot = &mut next[row as usize];
         indices[*slot as usize] = col;
-        held[*slot as usize] = value;
+        csr_values[*slot as usize] = value;
         *slot += 1;
     }
-    Compressed { pointers: closed(next), indices, values: held }
+    CompressedArrays { pointers: ends_to_pointers(next), indices, values: csr_values }
 }
 
 /// Where each line starts, by counting.
-fn line_starts(lines: usize, line_of_entry: &[u32]) -> Vec<u32> {
-    let mut starts = vec![0u32; lines];
-    for &line in line_of_entry {
+fn start_offsets(major_dim: usize, major_indices: &[u32]) -> Vec<u32> {
+    let mut starts = vec![0u32; major_dim];
+    for &line in major_indices {
         starts[line as usize] += 1;
     }
     let mut total = 0;
@@ -122,52 +126,52 @@ fn line_starts(lines: usize, line_of_entry: &[u32]) -> Vec<u32> {
 }
 
 /// After scattering, each start has moved to its line's end: shifted by one they are the pointers.
-fn closed(mut ends: Vec<u32>) -> Vec<u32> {
+fn ends_to_pointers(mut ends: Vec<u32>) -> Vec<u32> {
     ends.insert(0, 0);
     ends
 }
 
 /// Sorts each row by column and adds up duplicates, in place; rows that are in order stay untouched.
-fn summed(mut rows: Compressed) -> Result<Compressed, Vec<SystemFault>> {
-    if rows.ascends() {
+fn sum_duplicates(mut rows: CompressedArrays) -> Result<CompressedArrays, Vec<SystemError>> {
+    if rows.is_canonical() {
         return Ok(rows);
     }
     let mut scratch = vec![];
-    let mut kept = 0;
+    let mut nnz = 0;
     for row in 0..rows.pointers.len() - 1 {
         let range = rows.pointers[row] as usize..rows.pointers[row + 1] as usize;
         sort_row(&mut rows.indices[range.clone()], &mut rows.values[range.clone()], &mut scratch);
-        let row_start = kept;
+        let row_start = nnz;
         for entry in range {
             let (col, value) = (rows.indices[entry], rows.values[entry]);
-            if kept > row_start && rows.indices[kept - 1] == col {
-                rows.values[kept - 1] += value;
-                finite_sum(row, col, rows.values[kept - 1])?;
+            if nnz > row_start && rows.indices[nnz - 1] == col {
+                rows.values[nnz - 1] += value;
+                check_finite_sum(row, col, rows.values[nnz - 1])?;
             } else {
-                rows.indices[kept] = col;
-                rows.values[kept] = value;
-                kept += 1;
+                rows.indices[nnz] = col;
+                rows.values[nnz] = value;
+                nnz += 1;
             }
         }
         // Kept entries never outnumber those read, so the row's own range has been read by now.
         rows.pointers[row] = row_start as u32;
     }
-    *rows.pointers.last_mut().expect("pointers hold at least the closing one") = kept as u32;
-    rows.indices.truncate(kept);
-    rows.values.truncate(kept);
-    if kept < rows.indices.capacity() / 2 {
+    *rows.pointers.last_mut().expect("pointers hold at least the closing one") = nnz as u32;
+    rows.indices.truncate(nnz);
+    rows.values.truncate(nnz);
+    if nnz < rows.indices.capacity() / 2 {
         rows.indices.shrink_to_fit();
         rows.values.shrink_to_fit();
     }
     Ok(rows)
 }
 
-fn finite_sum(row: usize, col: u32, sum: f64) -> Result<(), Vec<SystemFault>> {
+fn check_finite_sum(row: usize, col: u32, sum: f64) -> Result<(), Vec<SystemError>> {
     if sum.is_finite() {
         return Ok(());
     }
     let expected = format!("a finite sum of the duplicates at ({row}, {col})");
-    Err(vec![SystemFault::of(SystemMember::Values, expected, sum.to_string())])
+    Err(vec![SystemError::new(SystemField::Values, expected, sum.to_string())])
 }
 
 /// Stable: equal columns keep their order of arrival, so that their sum does not depend on the sort.
@@ -184,7 +188,7 @@ fn sort_row(indices: &mut [u32], values: &mut [f64], scratch: &mut Vec<(u32, f64
     }
 }
 
-fn sparse_of_dense(rows: usize, cols: usize, mut values: Vec<f64>) -> Compressed {
+fn dense_to_csr(rows: usize, cols: usize, mut values: Vec<f64>) -> CompressedArrays {
     let entries = values.iter().filter(|&&value| value != 0.0).count();
     let mut pointers = Vec::with_capacity(rows + 1);
     let mut indices = Vec::with_capacity(entries);
@@ -196,13 +200,13 @@ fn sparse_of_dense(rows: usize, cols: usize, mut values: Vec<f64>) -> Compressed
     // In place: a dense matrix is large, and a second copy of its values would double it.
     values.retain(|&value| value != 0.0);
     values.shrink_to_fit();
-    Compressed { pointers, indices, values }
+    CompressedArrays { pointers, indices, values }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use SystemMember as M;
+    use SystemField as M;
 
     fn csr(row_pointers: &[u32], col_indices: &[u32], values: &[f64]) -> MatrixArrays {
         MatrixArrays::CompressedRows {
@@ -228,21 +232,21 @@ mod tests {
         }
     }
 
-    fn places(rows: usize, cols: usize, arrays: MatrixArrays) -> Vec<(M, Option<usize>)> {
-        let faults = assemble(rows, cols, arrays).expect_err("faults");
-        faults.iter().map(|fault| (fault.member, fault.index)).collect()
+    fn error_locations(rows: usize, cols: usize, arrays: MatrixArrays) -> Vec<(M, Option<usize>)> {
+        let errors = assemble(rows, cols, arrays).expect_err("faults");
+        errors.iter().map(|error| (error.field, error.index)).collect()
     }
 
     fn check(rows: usize, arrays: MatrixArrays, expected: &[(M, Option<usize>)]) {
-        assert_eq!(places(rows, rows, arrays), expected);
+        assert_eq!(error_locations(rows, rows, arrays), expected);
     }
 
-    fn dense_of(matrix: &CsrMatrix) -> Vec<Vec<f64>> {
+    fn to_dense(matrix: &CsrMatrix) -> Vec<Vec<f64>> {
         matrix.to_dense().rows().into_iter().map(|row| row.to_vec()).collect()
     }
 
     #[test]
-    fn every_form_of_one_matrix_gives_the_same_rows() {
+    fn all_formats_assemble_to_same_matrix() {
         // [[4, 1], [2, 3]]
         let expected = vec![vec![4.0, 1.0], vec![2.0, 3.0]];
         for arrays in [
@@ -252,13 +256,13 @@ mod tests {
             MatrixArrays::Dense { values: vec![4.0, 1.0, 2.0, 3.0] },
         ] {
             let matrix = assemble(2, 2, arrays).unwrap();
-            assert_eq!(dense_of(&matrix), expected);
+            assert_eq!(to_dense(&matrix), expected);
             assert_eq!(matrix.nnz(), 4);
         }
     }
 
     #[test]
-    fn stored_zeros_stay_and_dense_zeros_do_not() {
+    fn keeps_explicit_zeros_and_drops_dense_zeros() {
         assert_eq!(assemble(2, 2, coo(&[0, 1], &[0, 1], &[0.0, 1.0])).unwrap().nnz(), 2);
         let dense = MatrixArrays::Dense { values: vec![0.0, 1.0, -0.0, 1.0] };
         assert_eq!(assemble(2, 2, dense).unwrap().nnz(), 2);
@@ -274,13 +278,13 @@ mod tests {
     }
 
     #[test]
-    fn indices_come_in_any_order_and_duplicates_are_summed() {
+    fn sorts_indices_and_sums_duplicates() {
         // [[4, 1], [0, 3]]
         for arrays in [
             csr(&[0, 3, 4], &[1, 0, 1, 1], &[0.5, 4.0, 0.5, 3.0]),
             csc(&[0, 1, 4], &[0, 1, 0, 1], &[4.0, 2.0, 1.0, 1.0]),
         ] {
-            assert_eq!(dense_of(&assemble(2, 2, arrays).unwrap()), [[4.0, 1.0], [0.0, 3.0]]);
+            assert_eq!(to_dense(&assemble(2, 2, arrays).unwrap()), [[4.0, 1.0], [0.0, 3.0]]);
         }
     }
 
@@ -303,32 +307,35 @@ mod tests {
     }
 
     #[test]
-    fn values_must_be_finite_also_after_summing() {
+    fn rejects_non_finite_values_and_sums() {
         check(2, csr(&[0, 1, 2], &[0, 1], &[1.0, f64::NAN]), &[(M::Values, Some(1))]);
         check(1, coo(&[0, 0], &[0, 0], &[f64::MAX, f64::MAX]), &[(M::Values, None)]);
         check(1, csr(&[0, 2], &[0, 0], &[f64::MAX, f64::MAX]), &[(M::Values, None)]);
     }
 
     #[test]
-    fn sizes_must_be_square_positive_and_countable() {
-        assert_eq!(places(0, 0, coo(&[], &[], &[])), [(M::Rows, None), (M::Cols, None)]);
-        assert_eq!(places(2, 3, coo(&[0], &[0], &[1.0])), [(M::Cols, None)]);
+    fn rejects_empty_rectangular_and_oversized_shapes() {
+        assert_eq!(error_locations(0, 0, coo(&[], &[], &[])), [(M::Rows, None), (M::Cols, None)]);
+        assert_eq!(error_locations(2, 3, coo(&[0], &[0], &[1.0])), [(M::Cols, None)]);
         let huge = u32::MAX as usize + 1;
-        assert_eq!(places(huge, huge, coo(&[0], &[0], &[1.0])), [(M::Rows, None), (M::Cols, None)]);
         assert_eq!(
-            places(usize::MAX, usize::MAX, MatrixArrays::Dense { values: vec![] }),
+            error_locations(huge, huge, coo(&[0], &[0], &[1.0])),
+            [(M::Rows, None), (M::Cols, None)]
+        );
+        assert_eq!(
+            error_locations(usize::MAX, usize::MAX, MatrixArrays::Dense { values: vec![] }),
             [(M::Rows, None), (M::Cols, None), (M::Values, None)]
         );
     }
 
     #[test]
-    fn a_claimed_billion_of_rows_is_not_allocated() {
+    fn huge_row_count_is_rejected_before_allocation() {
         check(1_000_000_000, coo(&[0], &[0], &[1.0]), &[(M::Rows, None)]);
         check(1_000_000_000, csr(&[0, 1], &[0], &[1.0]), &[(M::RowPointers, None)]);
     }
 
     #[test]
-    fn the_plans_example_has_all_its_faults_reported_at_once() {
+    fn reports_all_errors_at_once() {
         // Section 9.1: 1000 by 1000 with four column pointers; a row beyond that stands for the second.
         let arrays = csc(&[0, 2, 4, 5], &[0, 1, 1, 1000, 2], &[2.0, -1.0, -1.0, 2.0, 2.0]);
         check(1000, arrays, &[(M::ColPointers, None), (M::RowIndices, Some(3))]);

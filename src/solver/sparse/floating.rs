@@ -8,68 +8,69 @@ use crate::sparse::system::Rows;
 
 /// The floating parts, each with its unknowns in ascending order. O(nnz), less where one row shows that there is
 /// none.
-pub(crate) fn parts(rows: Rows, is_connected: bool) -> Vec<Vec<u32>> {
+pub(crate) fn components(rows: Rows, is_connected: bool) -> Vec<Vec<u32>> {
     let n = rows.count();
     if is_connected {
-        let floats = n > 1 && (0..n).all(|row| adds_up_to_zero(rows, row));
-        return if floats { vec![(0..n as u32).collect()] } else { vec![] };
+        let is_floating = n > 1 && (0..n).all(|row| has_zero_row_sum(rows, row));
+        return if is_floating { vec![(0..n as u32).collect()] } else { vec![] };
     }
-    let roots = roots(rows);
-    let mut floats = vec![true; n];
+    let roots = component_roots(rows);
+    let mut is_floating = vec![true; n];
     for row in 0..n {
-        floats[roots[row] as usize] &= adds_up_to_zero(rows, row);
+        is_floating[roots[row] as usize] &= has_zero_row_sum(rows, row);
     }
-    let mut parts: Vec<Vec<u32>> = vec![];
-    let mut part_of = vec![usize::MAX; n];
-    for (row, &root) in (0..).zip(&roots).filter(|(_, root)| floats[**root as usize]) {
-        let part = &mut part_of[root as usize];
-        if *part == usize::MAX {
-            *part = parts.len();
-            parts.push(vec![]);
+    let mut components: Vec<Vec<u32>> = vec![];
+    let mut component_index = vec![usize::MAX; n];
+    for (row, &root) in (0..).zip(&roots).filter(|(_, root)| is_floating[**root as usize]) {
+        let component = &mut component_index[root as usize];
+        if *component == usize::MAX {
+            *component = components.len();
+            components.push(vec![]);
         }
-        parts[*part].push(row);
+        components[*component].push(row);
     }
-    parts
+    components
 }
 
 /// Whether the entries of a row add up to 0, but for what rounding has made of its diagonal. An empty row says
 /// nothing of the kind.
-pub(crate) fn adds_up_to_zero(rows: Rows, row: usize) -> bool {
+pub(crate) fn has_zero_row_sum(rows: Rows, row: usize) -> bool {
     let values = rows.row(row).1;
-    let (sum, size) =
-        values.iter().fold((0.0, 0.0), |(sum, size): (f64, f64), v| (sum + v, size + v.abs()));
-    is_zero_sum(sum, size, values.len())
+    let (sum, magnitude) = values
+        .iter()
+        .fold((0.0, 0.0), |(sum, magnitude): (f64, f64), v| (sum + v, magnitude + v.abs()));
+    is_zero_sum(sum, magnitude, values.len())
 }
 
 /// Whether all that a row has beside its diagonal is of the other sign: what flows out flows in elsewhere.
-pub(crate) fn is_balance(rows: Rows, row: usize) -> bool {
-    let own = rows.diagonal(row).unwrap_or(0.0);
-    rows.entries(row).all(|(col, value)| col as usize == row || value * own.signum() <= 0.0)
+pub(crate) fn is_balance_equation(rows: Rows, row: usize) -> bool {
+    let diagonal = rows.diagonal(row).unwrap_or(0.0);
+    rows.entries(row).all(|(col, value)| col as usize == row || value * diagonal.signum() <= 0.0)
 }
 
 /// Whether entries with this sum, and this sum of magnitudes, are meant to add up to 0.
-pub(crate) fn is_zero_sum(sum: f64, size: f64, entries: usize) -> bool {
-    size > 0.0 && sum.abs() <= (entries as f64 + 2.0) * f64::EPSILON * size
+pub(crate) fn is_zero_sum(sum: f64, magnitude: f64, entries: usize) -> bool {
+    magnitude > 0.0 && sum.abs() <= (entries as f64 + 2.0) * f64::EPSILON * magnitude
 }
 
 /// Labels each unknown with the first unknown of its connected component. O(nnz).
-pub(crate) fn roots(rows: Rows) -> Vec<u32> {
+pub(crate) fn component_roots(rows: Rows) -> Vec<u32> {
     let mut parents: Vec<u32> = (0..rows.count() as u32).collect();
-    let root_of = |parents: &mut [u32], mut at: u32| {
-        while parents[at as usize] != at {
-            parents[at as usize] = parents[parents[at as usize] as usize];
-            at = parents[at as usize];
+    let find_root = |parents: &mut [u32], mut node: u32| {
+        while parents[node as usize] != node {
+            parents[node as usize] = parents[parents[node as usize] as usize];
+            node = parents[node as usize];
         }
-        at
+        node
     };
     for row in 0..rows.count() {
         let (cols, values) = rows.row(row);
         for (&col, _) in cols.iter().zip(values).filter(|(_, value)| **value != 0.0) {
-            let (one, other) = (root_of(&mut parents, row as u32), root_of(&mut parents, col));
-            parents[one.max(other) as usize] = one.min(other);
+            let (a, b) = (find_root(&mut parents, row as u32), find_root(&mut parents, col));
+            parents[a.max(b) as usize] = a.min(b);
         }
     }
-    (0..rows.count() as u32).map(|at| root_of(&mut parents, at)).collect()
+    (0..rows.count() as u32).map(|node| find_root(&mut parents, node)).collect()
 }
 
 /// Estimates the most probable state of the Markov chain that contains `start`. `rows` is its generator, with a
@@ -78,34 +79,34 @@ pub(crate) fn roots(rows: Rows) -> Vec<u32> {
 /// That row is the one to pin: pinning a state with stationary probability `p` amplifies errors by `1 / p`, which is
 /// exponentially large in a chain with drift. Probabilities come from detailed balance along a spanning tree, so they are
 /// exact for reversible chains.
-pub(crate) fn most_visited(rows: Rows, start: u32) -> u32 {
-    let mut logarithms = BTreeMap::from([(start, 0.0_f64)]);
+pub(crate) fn most_probable_state(rows: Rows, start: u32) -> u32 {
+    let mut log_probabilities = BTreeMap::from([(start, 0.0_f64)]);
     let mut queue = VecDeque::from([start]);
     while let Some(row) = queue.pop_front() {
-        let here = logarithms[&row];
+        let current = log_probabilities[&row];
         for (col, forward) in rows.entries(row as usize) {
             let backward = rows.value_at(col as usize, row);
             if let (Entry::Vacant(entry), true) =
-                (logarithms.entry(col), forward != 0.0 || backward != 0.0)
+                (log_probabilities.entry(col), forward != 0.0 || backward != 0.0)
             {
                 // A stored zero makes a transition one-way, which outweighs any ratio of rates.
-                let logarithm = |rate: f64| rate.abs().max(f64::MIN_POSITIVE).ln();
-                entry.insert(here + logarithm(forward) - logarithm(backward));
+                let log_rate = |rate: f64| rate.abs().max(f64::MIN_POSITIVE).ln();
+                entry.insert(current + log_rate(forward) - log_rate(backward));
                 queue.push_back(col);
             }
         }
     }
-    let largest = logarithms.into_iter().max_by(|(_, one), (_, other)| one.total_cmp(other));
+    let largest = log_probabilities.into_iter().max_by(|(_, a), (_, b)| a.total_cmp(b));
     largest.map_or(start, |(row, _)| row)
 }
 
 /// Guesses a probable state of any Markov chain: follows the fastest transitions from `start` until a state repeats.
-pub(crate) fn downstream(rows: Rows, start: u32) -> u32 {
+pub(crate) fn follow_fastest_transitions(rows: Rows, start: u32) -> u32 {
     let (mut row, mut visited) = (start, BTreeSet::new());
     while visited.insert(row) {
         let transitions =
             rows.entries(row as usize).filter(|(col, rate)| *col != row && *rate != 0.0);
-        let fastest = transitions.max_by(|(_, one), (_, other)| one.abs().total_cmp(&other.abs()));
+        let fastest = transitions.max_by(|(_, a), (_, b)| a.abs().total_cmp(&b.abs()));
         row = fastest.map_or(row, |(col, _)| col);
     }
     row
@@ -114,56 +115,56 @@ pub(crate) fn downstream(rows: Rows, start: u32) -> u32 {
 /// Looks for rows from which no path leads back out, as in a chain whose other states are left for good. There alone
 /// a row follows from the others. For searches in parts that have nothing in common.
 #[derive(Default)]
-pub(crate) struct ClosedClass {
+pub(crate) struct ClosedClassSearch {
     /// When each row was reached, from 1, and the earliest one that it leads back to.
-    reached: Vec<u32>,
-    back: Vec<u32>,
+    preorder: Vec<u32>,
+    lowlink: Vec<u32>,
     count: u32,
 }
 
-impl ClosedClass {
+impl ClosedClassSearch {
     /// A row of a closed class that `start` leads to. O(entries on the way).
     ///
     /// Source: Tarjan 1972. The first strongly connected component that the search completes is closed.
     pub fn row(&mut self, rows: Rows, start: u32) -> u32 {
-        self.reached.resize(rows.count(), 0);
-        self.back.resize(rows.count(), 0);
+        self.preorder.resize(rows.count(), 0);
+        self.lowlink.resize(rows.count(), 0);
         let mut path = vec![(start, 0)];
-        self.reach(start);
+        self.visit(start);
         loop {
-            let (at, next) = path.last_mut().expect("the first row completes a component");
-            let (row, (cols, values)) = (*at, rows.row(*at as usize));
-            let links = cols.iter().zip(values).skip(*next);
+            let (node, next) = path.last_mut().expect("the first row completes a component");
+            let (row, (cols, values)) = (*node, rows.row(*node as usize));
+            let edges = cols.iter().zip(values).skip(*next);
             let Some((skipped, (&to, _))) =
-                links.enumerate().find(|(_, (_, value))| **value != 0.0)
+                edges.enumerate().find(|(_, (_, value))| **value != 0.0)
             else {
-                let back = self.back[row as usize];
-                if back == self.reached[row as usize] {
+                let lowlink = self.lowlink[row as usize];
+                if lowlink == self.preorder[row as usize] {
                     return row;
                 }
                 path.pop();
-                let (before, _) = path.last().expect("it leads back to an earlier row");
-                let before = &mut self.back[*before as usize];
-                *before = back.min(*before);
+                let (parent, _) = path.last().expect("it leads back to an earlier row");
+                let parent = &mut self.lowlink[*parent as usize];
+                *parent = lowlink.min(*parent);
                 continue;
             };
             *next += skipped + 1;
-            match self.reached[to as usize] {
+            match self.preorder[to as usize] {
                 0 => {
-                    self.reach(to);
+                    self.visit(to);
                     path.push((to, 0));
                 }
-                reached => {
-                    let back = &mut self.back[row as usize];
-                    *back = reached.min(*back);
+                preorder => {
+                    let lowlink = &mut self.lowlink[row as usize];
+                    *lowlink = preorder.min(*lowlink);
                 }
             }
         }
     }
 
-    fn reach(&mut self, row: u32) {
+    fn visit(&mut self, row: u32) {
         self.count += 1;
-        (self.reached[row as usize], self.back[row as usize]) = (self.count, self.count);
+        (self.preorder[row as usize], self.lowlink[row as usize]) = (self.count, self.count);
     }
 }
 
@@ -173,9 +174,10 @@ mod tests {
     use crate::analysis::Analysis;
     use crate::sparse::system::{LinearSystem, MatrixArrays};
 
-    fn check(n: usize, lines: &[(u32, u32, f64)], grounds: &[u32], expected: &[&[u32]]) {
-        let mut entries: Vec<(u32, u32, f64)> = grounds.iter().map(|&at| (at, at, 0.5)).collect();
-        for &(i, j, value) in lines {
+    fn check(n: usize, branches: &[(u32, u32, f64)], grounds: &[u32], expected: &[&[u32]]) {
+        let mut entries: Vec<(u32, u32, f64)> =
+            grounds.iter().map(|&node| (node, node, 0.5)).collect();
+        for &(i, j, value) in branches {
             entries.extend([(i, j, -value), (j, i, -value), (i, i, value), (j, j, value)]);
         }
         let arrays = MatrixArrays::Coordinates {
@@ -184,38 +186,38 @@ mod tests {
             values: entries.iter().map(|entry| entry.2).collect(),
         };
         let system = LinearSystem::assemble(n, n, arrays, vec![0.0; n]).unwrap();
-        let analysis = Analysis::of(&system);
-        assert_eq!(parts(system.rows(), analysis.components.count == 1), expected);
+        let analysis = Analysis::new(&system);
+        assert_eq!(components(system.rows(), analysis.components.count == 1), expected);
     }
 
     #[test]
-    fn what_has_no_ground_floats_whatever_its_conductances() {
-        let lines = [(0, 1, 0.1), (1, 2, 0.7), (3, 4, 1e5), (4, 5, 1.0 / 3.0), (5, 3, 0.2)];
-        check(6, &lines, &[], &[&[0, 1, 2], &[3, 4, 5]]);
-        check(6, &lines, &[1], &[&[3, 4, 5]]);
-        check(6, &lines, &[1, 3], &[]);
-        check(3, &lines[..2], &[], &[&[0, 1, 2]]);
-        check(3, &lines[..2], &[2], &[]);
+    fn ungrounded_components_are_floating() {
+        let branches = [(0, 1, 0.1), (1, 2, 0.7), (3, 4, 1e5), (4, 5, 1.0 / 3.0), (5, 3, 0.2)];
+        check(6, &branches, &[], &[&[0, 1, 2], &[3, 4, 5]]);
+        check(6, &branches, &[1], &[&[3, 4, 5]]);
+        check(6, &branches, &[1, 3], &[]);
+        check(3, &branches[..2], &[], &[&[0, 1, 2]]);
+        check(3, &branches[..2], &[2], &[]);
     }
 
     #[test]
-    fn a_row_of_a_closed_class_is_found_from_wherever_the_search_begins() {
+    fn finds_closed_class_from_any_start() {
         // 0 and 1 lead to each other and to 2; 2, 3 and 4 go round; 5 leads there.
-        let links = [(0, 1), (1, 0), (1, 2), (2, 3), (3, 4), (4, 2), (5, 4)];
+        let edges = [(0, 1), (1, 0), (1, 2), (2, 3), (3, 4), (4, 2), (5, 4)];
         let arrays = MatrixArrays::Coordinates {
-            row_indices: links.iter().map(|link| link.0).collect(),
-            col_indices: links.iter().map(|link| link.1).collect(),
-            values: vec![1.0; links.len()],
+            row_indices: edges.iter().map(|edge| edge.0).collect(),
+            col_indices: edges.iter().map(|edge| edge.1).collect(),
+            values: vec![1.0; edges.len()],
         };
         let system = LinearSystem::assemble(6, 6, arrays, vec![0.0; 6]).unwrap();
         for start in 0..6 {
-            let row = ClosedClass::default().row(system.rows(), start);
+            let row = ClosedClassSearch::default().row(system.rows(), start);
             assert!((2..5).contains(&row), "from {start} to {row}");
         }
     }
 
     #[test]
-    fn an_unknown_that_nothing_touches_does_not_float() {
+    fn empty_row_is_not_floating() {
         check(3, &[(0, 1, 1.0)], &[], &[&[0, 1]]);
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use sprs::{CsMatI, CsMatViewI, SpIndex, TriMatI};
 
-use crate::sparse::system::{LinearSystem, MatrixArrays, SystemFault, SystemMember};
+use crate::sparse::system::{LinearSystem, MatrixArrays, SystemError, SystemField};
 
 /// The matrix `A` as input to [`solve`](crate::solve) or [`Solver::new`](crate::Solver::new).
 ///
@@ -34,7 +34,7 @@ use crate::sparse::system::{LinearSystem, MatrixArrays, SystemFault, SystemMembe
 pub struct Matrix {
     shape: (usize, usize),
     /// An error if an index does not fit into 32 bits.
-    arrays: Result<MatrixArrays, SystemFault>,
+    arrays: Result<MatrixArrays, SystemError>,
 }
 
 impl Matrix {
@@ -44,8 +44,8 @@ impl Matrix {
         I: TryInto<u32> + Copy + Display,
     {
         let (rows, cols, values): (Vec<I>, Vec<I>, Vec<f64>) = triplets.into_iter().collect();
-        let arrays = narrowed(SystemMember::RowIndices, rows).and_then(|row_indices| {
-            let col_indices = narrowed(SystemMember::ColIndices, cols)?;
+        let arrays = to_u32_indices(SystemField::RowIndices, rows).and_then(|row_indices| {
+            let col_indices = to_u32_indices(SystemField::ColIndices, cols)?;
             Ok(MatrixArrays::Coordinates { row_indices, col_indices, values })
         });
         Self { shape: (n, n), arrays }
@@ -59,8 +59,8 @@ impl Matrix {
         indices: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
         values: impl Into<Vec<f64>>,
     ) -> Self {
-        let arrays = narrowed(SystemMember::RowPointers, pointers).and_then(|row_pointers| {
-            let col_indices = narrowed(SystemMember::ColIndices, indices)?;
+        let arrays = to_u32_indices(SystemField::RowPointers, pointers).and_then(|row_pointers| {
+            let col_indices = to_u32_indices(SystemField::ColIndices, indices)?;
             Ok(MatrixArrays::CompressedRows { row_pointers, col_indices, values: values.into() })
         });
         Self { shape: (n, n), arrays }
@@ -74,27 +74,29 @@ impl Matrix {
         indices: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
         values: impl Into<Vec<f64>>,
     ) -> Self {
-        let arrays = narrowed(SystemMember::ColPointers, pointers).and_then(|col_pointers| {
-            let row_indices = narrowed(SystemMember::RowIndices, indices)?;
+        let arrays = to_u32_indices(SystemField::ColPointers, pointers).and_then(|col_pointers| {
+            let row_indices = to_u32_indices(SystemField::RowIndices, indices)?;
             Ok(MatrixArrays::CompressedColumns { col_pointers, row_indices, values: values.into() })
         });
         Self { shape: (n, n), arrays }
     }
 
-    pub(crate) fn into_system(self, rhs: Vec<f64>) -> Result<LinearSystem, Vec<SystemFault>> {
+    pub(crate) fn into_system(self, rhs: Vec<f64>) -> Result<LinearSystem, Vec<SystemError>> {
         let (rows, cols) = self.shape;
-        LinearSystem::assemble(rows, cols, self.arrays.map_err(|fault| vec![fault])?, rhs)
+        LinearSystem::assemble(rows, cols, self.arrays.map_err(|error| vec![error])?, rhs)
     }
 }
 
-fn narrowed(
-    member: SystemMember,
+fn to_u32_indices(
+    field: SystemField,
     indices: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
-) -> Result<Vec<u32>, SystemFault> {
+) -> Result<Vec<u32>, SystemError> {
     let expected = || format!("an integer from 0 to {}", u32::MAX);
     (indices.into_iter().enumerate())
-        .map(|(at, index)| {
-            index.try_into().map_err(|_| SystemFault::at(member, at, expected(), index.to_string()))
+        .map(|(position, index)| {
+            index
+                .try_into()
+                .map_err(|_| SystemError::at(field, position, expected(), index.to_string()))
         })
         .collect()
 }

@@ -24,7 +24,7 @@ pub(crate) struct Problem<'a> {
     /// What the method's own vectors and factors may take.
     pub max_memory_bytes: u64,
     /// Set when nobody wants the result any more; what takes long looks at it.
-    pub unwanted: &'a CancelToken,
+    pub cancel: &'a CancelToken,
 }
 
 /// `A[row, col]` is what the rows hold and this difference.
@@ -37,14 +37,14 @@ pub(crate) struct EntryDifference {
 
 impl EntryDifference {
     /// What it adds to an entry of `A x`: which, and how much.
-    fn of_product(&self, x: &[f64]) -> (usize, f64) {
+    fn product_term(&self, x: &[f64]) -> (usize, f64) {
         (self.row as usize, self.difference * x[self.col as usize])
     }
 }
 
 impl<'a> Problem<'a> {
     /// Every row counts, nothing is corrected, and no memory is short.
-    pub fn new(rows: Rows<'a>, rhs: &'a [f64], unwanted: &'a CancelToken) -> Self {
+    pub fn new(rows: Rows<'a>, rhs: &'a [f64], cancel: &'a CancelToken) -> Self {
         Self {
             rows,
             corrections: &[],
@@ -53,14 +53,14 @@ impl<'a> Problem<'a> {
             threshold: 0.0,
             iteration: 0,
             max_memory_bytes: u64::MAX,
-            unwanted,
+            cancel,
         }
     }
 
     /// `y = A x`.
     pub fn product(&self, x: &[f64], y: &mut [f64]) {
         self.rows.product(x, y);
-        for (row, term) in self.corrections.iter().map(|correction| correction.of_product(x)) {
+        for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             y[row] += term;
         }
     }
@@ -68,7 +68,7 @@ impl<'a> Problem<'a> {
     /// `y = A x`; returns `w · y`. One pass over `A`.
     pub fn product_dot(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> f64 {
         let mut dot = self.rows.product_dot(x, w, y);
-        for (row, term) in self.corrections.iter().map(|correction| correction.of_product(x)) {
+        for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             y[row] += term;
             dot += w[row] * term;
         }
@@ -78,7 +78,7 @@ impl<'a> Problem<'a> {
     /// `y = A x`; returns `w · y` and `y · y`. One pass over `A`.
     pub fn product_two_dots(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> [f64; 2] {
         let [mut dot, mut square] = self.rows.product_two_dots(x, w, y);
-        for (row, term) in self.corrections.iter().map(|correction| correction.of_product(x)) {
+        for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             let before = y[row];
             y[row] += term;
             dot += w[row] * term;
@@ -102,7 +102,7 @@ impl<'a> Problem<'a> {
 
     /// `r −= (A − rows) x`.
     pub fn subtract_corrections(&self, x: &[f64], r: &mut [f64]) {
-        for (row, term) in self.corrections.iter().map(|correction| correction.of_product(x)) {
+        for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             r[row] -= term;
         }
     }
@@ -133,7 +133,7 @@ pub(crate) struct Iterate {
     /// `‖r‖₂` as tracked.
     pub norm: f64,
     /// Whether `r` was measured for this very `x` (up to the rounding of the measurement).
-    pub is_true: bool,
+    pub is_true_residual: bool,
 }
 
 impl Iterate {
@@ -142,13 +142,13 @@ impl Iterate {
     pub fn measure(&mut self, problem: &Problem) {
         let norm = problem.residual(&self.x, &mut self.r);
         self.norm = if self.x.iter().all(|x| x.is_finite()) { norm } else { f64::INFINITY };
-        self.is_true = true;
+        self.is_true_residual = true;
     }
 
     /// Takes over a norm that the method tracked without measuring.
     pub fn track(&mut self, norm: f64) {
         self.norm = norm;
-        self.is_true = false;
+        self.is_true_residual = false;
     }
 
     /// `x += a p` and `r −= a q`; returns `r · r`.
@@ -187,16 +187,16 @@ impl Iterate {
 
 /// What one step of a method did.
 #[derive(Debug)]
-pub(crate) enum Advance {
+pub(crate) enum MethodStep {
     Prepared(Preparation),
     Iterated(Work),
     /// The method cannot go on; `x` and `r` are as after the last good iteration.
     Failed(StopReason),
     /// The method could go on, but at a predicted cost above the one it was allowed; `(x, r)` is valid.
-    Unaffordable(String),
+    TooExpensive(String),
 }
 
-impl Advance {
+impl MethodStep {
     /// A division by a vanished quantity.
     pub fn breakdown(method: MethodName, problem: &Problem, quantity: &'static str) -> Self {
         Self::Failed(StopReason::Breakdown { method, iteration: problem.iteration, quantity })

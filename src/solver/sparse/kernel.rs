@@ -5,7 +5,7 @@
 //! threads never changes a bit.
 
 pub(crate) mod error_free;
-pub(crate) mod upper_half;
+pub(crate) mod truncated;
 mod vectors;
 
 use std::ops::Range;
@@ -25,49 +25,49 @@ pub(crate) const CHUNK: usize = 4_096;
 
 /// Below this many touched entries one thread is faster than waking a second one (measured: a
 /// parallel pass costs about 10 µs to start, which is what 16,000 entries take in cache).
-const PARALLEL_ENTRIES_MIN: usize = 1 << 16;
+const MIN_PARALLEL_ENTRIES: usize = 1 << 16;
 
 /// Matrices with fewer entries stay in the second-level cache from one product to the next.
-const STREAMED_ENTRIES_MIN: usize = 1 << 15;
+const MIN_STREAMED_ENTRIES: usize = 1 << 15;
 
 /// How many entries ahead a streamed matrix is asked for. The processor's own prefetching stops at page
 /// ends and is busy with `x`: asking made a product with a Poisson matrix of 10⁶ rows 1.5 times as fast
 /// (64 entries 1.25, 128 1.39, 256 1.51, 512 1.43, 1,024 1.29 times).
-const PREFETCH_AHEAD: usize = 256;
+const PREFETCH_DISTANCE: usize = 256;
 
 /// How many values ahead a pass over runs of equal stencils asks for, into the second-level cache. On a
 /// Poisson matrix of 10⁶ rows one product took 1.01 times as long as a triad of as many bytes (256 values
 /// 1.70, 512 1.14, 2,048 1.05 times; into the first level never below 1.20).
-const RUN_AHEAD: usize = 1_024;
+const RUN_PREFETCH_DISTANCE: usize = 1_024;
 
 /// Values of a cache line.
-const LINE_VALUES: usize = 8;
+const VALUES_PER_CACHE_LINE: usize = 8;
 
 /// Asks for the cache line of `slice[at]`, which may lie beyond the end.
 #[inline(always)]
-pub(crate) fn prefetch<T>(slice: &[T], at: usize) {
+pub(crate) fn prefetch<T>(slice: &[T], index: usize) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         // SAFETY: a prefetch reads nothing and faults nowhere, whatever the address.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(slice.as_ptr().wrapping_add(at).cast()) };
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(slice.as_ptr().wrapping_add(index).cast()) };
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = (slice, at);
+    let _ = (slice, index);
 }
 
 /// As [`prefetch`], but no nearer than the second-level cache: so many lines may be under way to it that
 /// memory is kept busy, which the few buffers of the first level do not allow.
 #[inline(always)]
-fn prefetch_far<T>(slice: &[T], at: usize) {
+fn prefetch_l2<T>(slice: &[T], index: usize) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T1, _mm_prefetch};
         // SAFETY: a prefetch reads nothing and faults nowhere, whatever the address.
-        unsafe { _mm_prefetch::<_MM_HINT_T1>(slice.as_ptr().wrapping_add(at).cast()) };
+        unsafe { _mm_prefetch::<_MM_HINT_T1>(slice.as_ptr().wrapping_add(index).cast()) };
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = (slice, at);
+    let _ = (slice, index);
 }
 
 /// Two numbers that are read and written together.
@@ -94,19 +94,19 @@ impl Pair {
 }
 
 /// Vectors with fewer entries stay in the second-level cache while a matrix streams by.
-const FAR_ORDER_MIN: usize = 1 << 17;
+const MIN_SCATTERED_ORDER: usize = 1 << 17;
 
 /// Columns farther than this from the diagonal are not in a near cache because of the rows before.
-const FAR_COLUMNS: usize = 1 << 15;
+const FAR_COLUMN_DISTANCE: usize = 1 << 15;
 
 /// How many entries ahead a scattered matrix asks for the entries of `x`: the product with a random matrix
 /// of 10⁶ rows became 1.25 times as fast, 1.6 times beside a busy neighbour (32 entries 1.15, 128 0.95
 /// times). A matrix with near columns would lose 15 % by it.
-const GATHER_AHEAD: usize = 64;
+const GATHER_PREFETCH_DISTANCE: usize = 64;
 
 /// Where a pass over the rows finds what it needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum AccessPattern {
     /// Everything in a near cache.
     Cached,
     /// The matrix comes from memory in order, `x` mostly from a near cache.
@@ -115,7 +115,7 @@ pub(crate) enum Reach {
     Scattered,
 }
 
-impl Reach {
+impl AccessPattern {
     /// As constants for the loops that are compiled for each.
     pub const CACHED: u8 = Self::Cached as u8;
     pub const STREAMED: u8 = Self::Streamed as u8;
@@ -124,13 +124,17 @@ impl Reach {
 
 /// Whether a pass over this many matrix entries comes from memory, not from a near cache.
 pub(crate) fn is_streamed(entries: usize) -> bool {
-    entries >= STREAMED_ENTRIES_MIN
+    entries >= MIN_STREAMED_ENTRIES
 }
 
 /// Asks for the entries that a pass in `DIRECTION` (1 or −1), now at `at`, comes to later.
 #[inline(always)]
-pub(crate) fn prefetch_entries<const DIRECTION: isize>(indices: &[u32], values: &[f64], at: usize) {
-    let ahead = at.wrapping_add_signed(DIRECTION * PREFETCH_AHEAD as isize);
+pub(crate) fn prefetch_entries<const DIRECTION: isize>(
+    indices: &[u32],
+    values: &[f64],
+    index: usize,
+) {
+    let ahead = index.wrapping_add_signed(DIRECTION * PREFETCH_DISTANCE as isize);
     prefetch(values, ahead);
     prefetch(indices, ahead);
 }
@@ -142,11 +146,11 @@ impl Rows<'_> {
     /// # Safety
     /// `i` is below n and `x` has length n.
     #[inline(always)]
-    pub(crate) unsafe fn row_dot<const REACH: u8>(&self, i: usize, x: &[f64]) -> f64 {
+    pub(crate) unsafe fn row_dot<const ACCESS: u8>(&self, i: usize, x: &[f64]) -> f64 {
         // SAFETY: `i < n`, row pointers ascend up to the length of both entry arrays, and every
         // column index is below n: sprs checks that structure when a matrix is built.
         unsafe {
-            let (start, end) = self.row_range::<REACH, f64>(i, x);
+            let (start, end) = self.row_range::<ACCESS, f64>(i, x);
             let mut sum = 0.0;
             for k in start..end {
                 let col = *self.indices.get_unchecked(k) as usize;
@@ -161,14 +165,14 @@ impl Rows<'_> {
     /// # Safety
     /// `i` is below n and `pairs` has length n.
     #[inline(always)]
-    pub(crate) unsafe fn row_dot_pair<const REACH: u8>(
+    pub(crate) unsafe fn row_dot_pair<const ACCESS: u8>(
         &self,
         i: usize,
         pairs: &[Pair],
     ) -> [f64; 2] {
         // SAFETY: as in `row_dot`.
         unsafe {
-            let (start, end) = self.row_range::<REACH, Pair>(i, pairs);
+            let (start, end) = self.row_range::<ACCESS, Pair>(i, pairs);
             let mut sums = [0.0; 2];
             for k in start..end {
                 let col = *self.indices.get_unchecked(k) as usize;
@@ -185,17 +189,19 @@ impl Rows<'_> {
     /// # Safety
     /// `i` is below n and `x` has length n.
     #[inline(always)]
-    unsafe fn row_range<const REACH: u8, T>(&self, i: usize, x: &[T]) -> (usize, usize) {
+    unsafe fn row_range<const ACCESS: u8, T>(&self, i: usize, x: &[T]) -> (usize, usize) {
         // SAFETY: there are n + 1 row pointers.
         let start = unsafe { *self.pointers.get_unchecked(i) } as usize;
         let end = unsafe { *self.pointers.get_unchecked(i + 1) } as usize;
-        if REACH != Reach::CACHED {
+        if ACCESS != AccessPattern::CACHED {
             prefetch_entries::<1>(self.indices, self.values, start);
         }
-        if REACH == Reach::SCATTERED && end + GATHER_AHEAD <= self.indices.len() {
+        if ACCESS == AccessPattern::SCATTERED
+            && end + GATHER_PREFETCH_DISTANCE <= self.indices.len()
+        {
             for k in start..end {
                 // SAFETY: the row ends that far before the last entry.
-                let col = unsafe { *self.indices.get_unchecked(k + GATHER_AHEAD) };
+                let col = unsafe { *self.indices.get_unchecked(k + GATHER_PREFETCH_DISTANCE) };
                 prefetch(x, col as usize);
             }
         }
@@ -203,41 +209,41 @@ impl Rows<'_> {
     }
 
     /// From where a pass over the rows is served. O(1): looks at a sample of the rows.
-    pub(crate) fn reach(&self) -> Reach {
-        const SAMPLE: usize = 64;
+    pub(crate) fn access_pattern(&self) -> AccessPattern {
+        const SAMPLE_SIZE: usize = 64;
         let n = self.count();
         if !is_streamed(self.values.len()) {
-            return Reach::Cached;
+            return AccessPattern::Cached;
         }
-        if n < FAR_ORDER_MIN {
-            return Reach::Streamed;
+        if n < MIN_SCATTERED_ORDER {
+            return AccessPattern::Streamed;
         }
-        let (mut far, mut all) = (0, 0);
-        for row in (0..n).step_by(n / SAMPLE) {
+        let (mut far, mut total) = (0, 0);
+        for row in (0..n).step_by(n / SAMPLE_SIZE) {
             let cols = self.cols(row);
-            let is_far = |&&col: &&u32| (col as usize).abs_diff(row) > FAR_COLUMNS;
-            far += cols.iter().take(SAMPLE).filter(is_far).count();
-            all += cols.len().min(SAMPLE);
+            let is_far = |&&col: &&u32| (col as usize).abs_diff(row) > FAR_COLUMN_DISTANCE;
+            far += cols.iter().take(SAMPLE_SIZE).filter(is_far).count();
+            total += cols.len().min(SAMPLE_SIZE);
         }
-        if 4 * far > all { Reach::Scattered } else { Reach::Streamed }
+        if 4 * far > total { AccessPattern::Scattered } else { AccessPattern::Streamed }
     }
 
     /// Asks for a part of the entries, from 0 on: there are as many as cache lines of values.
     #[inline(always)]
-    pub(crate) fn fetch(&self, part: usize) {
-        let first = LINE_VALUES * part;
+    pub(crate) fn prefetch_line(&self, line: usize) {
+        let first = VALUES_PER_CACHE_LINE * line;
         if first < self.values.len() {
-            prefetch_far(self.values, first);
+            prefetch_l2(self.values, first);
             // A line holds twice as many of these.
-            if part.is_multiple_of(2) {
-                prefetch_far(self.indices, first);
+            if line.is_multiple_of(2) {
+                prefetch_l2(self.indices, first);
             }
         }
     }
 
     /// `y = A x`.
     pub fn product(&self, x: &[f64], y: &mut [f64]) {
-        self.each_row(x, y, |_, product, out| {
+        self.map_rows(x, y, |_, product, out| {
             *out = product;
             []
         });
@@ -246,7 +252,7 @@ impl Rows<'_> {
     /// `y = A x`; returns `w · y`. One pass over `A`.
     pub(crate) fn product_dot(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> f64 {
         assert!(w.len() == self.count());
-        let [sum] = self.each_row(x, y, |i, product, out| {
+        let [sum] = self.map_rows(x, y, |i, product, out| {
             *out = product;
             [w[i] * product]
         });
@@ -256,7 +262,7 @@ impl Rows<'_> {
     /// `y = A x`; returns `w · y` and `y · y`. One pass over `A`.
     pub(crate) fn product_two_dots(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> [f64; 2] {
         assert!(w.len() == self.count());
-        self.each_row(x, y, |i, product, out| {
+        self.map_rows(x, y, |i, product, out| {
             *out = product;
             [w[i] * product, product * product]
         })
@@ -265,7 +271,7 @@ impl Rows<'_> {
     /// `r = b − A x`; returns `‖r‖₂`. One pass over `A`.
     pub(crate) fn residual(&self, x: &[f64], b: &[f64], r: &mut [f64]) -> f64 {
         assert!(b.len() == self.count());
-        let [square] = self.each_row(x, r, |i, product, out| {
+        let [square] = self.map_rows(x, r, |i, product, out| {
             let value = b[i] - product;
             *out = value;
             [value * value]
@@ -275,7 +281,7 @@ impl Rows<'_> {
 
     /// Calls `row(i, aᵢ · x, &mut y[i])` for every row and returns the ordered sums of what it yields.
     #[inline(always)]
-    fn each_row<const K: usize>(
+    fn map_rows<const K: usize>(
         &self,
         x: &[f64],
         y: &mut [f64],
@@ -283,22 +289,29 @@ impl Rows<'_> {
     ) -> [f64; K] {
         assert!(x.len() == self.count() && y.len() == self.count());
         if let Some(stencils) = self.stencils {
-            let chunk =
-                |start: usize, part: &mut [f64]| self.runs_of_chunk(stencils, start, part, x, &row);
+            let chunk = |start: usize, part: &mut [f64]| {
+                self.map_stencil_chunk(stencils, start, part, x, &row)
+            };
             return fold_chunks(y, self.values.len(), chunk);
         }
-        let reach = self.reach();
-        let chunk = |start: usize, part: &mut [f64]| match reach {
-            Reach::Cached => self.rows_of_chunk::<{ Reach::CACHED }, K>(start, part, x, &row),
-            Reach::Streamed => self.rows_of_chunk::<{ Reach::STREAMED }, K>(start, part, x, &row),
-            Reach::Scattered => self.rows_of_chunk::<{ Reach::SCATTERED }, K>(start, part, x, &row),
+        let access = self.access_pattern();
+        let chunk = |start: usize, part: &mut [f64]| match access {
+            AccessPattern::Cached => {
+                self.map_csr_chunk::<{ AccessPattern::CACHED }, K>(start, part, x, &row)
+            }
+            AccessPattern::Streamed => {
+                self.map_csr_chunk::<{ AccessPattern::STREAMED }, K>(start, part, x, &row)
+            }
+            AccessPattern::Scattered => {
+                self.map_csr_chunk::<{ AccessPattern::SCATTERED }, K>(start, part, x, &row)
+            }
         };
         fold_chunks(y, self.values.len(), chunk)
     }
 
-    /// As [`rows_of_chunk`](Self::rows_of_chunk), with the columns taken from stencils.
+    /// As [`map_csr_chunk`](Self::map_csr_chunk), with the columns taken from stencils.
     #[inline(always)]
-    fn runs_of_chunk<const K: usize>(
+    fn map_stencil_chunk<const K: usize>(
         &self,
         stencils: &Stencils,
         start: usize,
@@ -307,27 +320,27 @@ impl Rows<'_> {
         row: impl Fn(usize, f64, &mut f64) -> [f64; K],
     ) -> [f64; K] {
         let mut sums = [0.0; K];
-        let mut at = self.pointers[start] as usize;
-        for (rows, distances) in stencils.over(start..start + part.len()) {
+        let mut index = self.pointers[start] as usize;
+        for (rows, offsets) in stencils.runs_in(start..start + part.len()) {
             let out = &mut part[rows.start - start..rows.end - start];
-            let run = Run { rows, values: &self.values[at..], distances, x };
-            at += out.len() * distances.len();
-            match distances.len() {
-                2 => run.rows_of_length::<2, K>(out, &mut sums, &row),
-                3 => run.rows_of_length::<3, K>(out, &mut sums, &row),
-                4 => run.rows_of_length::<4, K>(out, &mut sums, &row),
-                5 => run.rows_of_length::<5, K>(out, &mut sums, &row),
-                6 => run.rows_of_length::<6, K>(out, &mut sums, &row),
-                7 => run.rows_of_length::<7, K>(out, &mut sums, &row),
-                9 => run.rows_of_length::<9, K>(out, &mut sums, &row),
-                _ => run.rows_of_any_length(out, &mut sums, &row),
+            let run = StencilRun { rows, values: &self.values[index..], offsets, x };
+            index += out.len() * offsets.len();
+            match offsets.len() {
+                2 => run.map_fixed_width::<2, K>(out, &mut sums, &row),
+                3 => run.map_fixed_width::<3, K>(out, &mut sums, &row),
+                4 => run.map_fixed_width::<4, K>(out, &mut sums, &row),
+                5 => run.map_fixed_width::<5, K>(out, &mut sums, &row),
+                6 => run.map_fixed_width::<6, K>(out, &mut sums, &row),
+                7 => run.map_fixed_width::<7, K>(out, &mut sums, &row),
+                9 => run.map_fixed_width::<9, K>(out, &mut sums, &row),
+                _ => run.map_any_width(out, &mut sums, &row),
             }
         }
         sums
     }
 
     #[inline(always)]
-    fn rows_of_chunk<const REACH: u8, const K: usize>(
+    fn map_csr_chunk<const ACCESS: u8, const K: usize>(
         &self,
         start: usize,
         part: &mut [f64],
@@ -338,7 +351,7 @@ impl Rows<'_> {
         for (offset, out) in part.iter_mut().enumerate() {
             let i = start + offset;
             // SAFETY: `i` is a position of the result, which has length n as `x` has.
-            let product = unsafe { self.row_dot::<REACH>(i, x) };
+            let product = unsafe { self.row_dot::<ACCESS>(i, x) };
             let terms = row(i, product, out);
             for k in 0..K {
                 sums[k] += terms[k];
@@ -349,40 +362,40 @@ impl Rows<'_> {
 }
 
 /// Rows with the same stencil.
-struct Run<'a> {
+struct StencilRun<'a> {
     rows: Range<usize>,
     /// From the first row's on.
     values: &'a [f64],
-    distances: &'a [isize],
+    offsets: &'a [isize],
     x: &'a [f64],
 }
 
-impl Run<'_> {
+impl StencilRun<'_> {
     /// The entries of `x` that meet the entries `k` of the rows, one for each row.
     #[inline(always)]
-    fn met(&self, k: usize) -> &[f64] {
-        let first = self.rows.start.wrapping_add_signed(self.distances[k]);
+    fn x_window(&self, k: usize) -> &[f64] {
+        let first = self.rows.start.wrapping_add_signed(self.offsets[k]);
         &self.x[first..first + self.rows.len()]
     }
 
     /// Calls `row(i, aᵢ · x, out)` for every row, each of `L` entries.
     #[inline(always)]
-    fn rows_of_length<const L: usize, const K: usize>(
+    fn map_fixed_width<const L: usize, const K: usize>(
         &self,
         out: &mut [f64],
         sums: &mut [f64; K],
         row: impl Fn(usize, f64, &mut f64) -> [f64; K],
     ) {
-        let met: [&[f64]; L] = std::array::from_fn(|k| self.met(k));
+        let windows: [&[f64]; L] = std::array::from_fn(|k| self.x_window(k));
         let values = self.values[..out.len() * L].chunks_exact(L);
         for (offset, (values, out)) in values.zip(out).enumerate() {
-            for line in 0..L.div_ceil(LINE_VALUES) {
-                prefetch_far(values, RUN_AHEAD + line * LINE_VALUES);
+            for line in 0..L.div_ceil(VALUES_PER_CACHE_LINE) {
+                prefetch_l2(values, RUN_PREFETCH_DISTANCE + line * VALUES_PER_CACHE_LINE);
             }
             let mut sum = 0.0;
             for k in 0..L {
                 // SAFETY: there is one value met for each row.
-                sum += values[k] * unsafe { met[k].get_unchecked(offset) };
+                sum += values[k] * unsafe { windows[k].get_unchecked(offset) };
             }
             let terms = row(self.rows.start + offset, sum, out);
             for k in 0..K {
@@ -391,24 +404,24 @@ impl Run<'_> {
         }
     }
 
-    /// As [`rows_of_length`](Self::rows_of_length) where that is not known before.
+    /// As [`map_fixed_width`](Self::map_fixed_width) where that is not known before.
     #[inline(always)]
-    fn rows_of_any_length<const K: usize>(
+    fn map_any_width<const K: usize>(
         &self,
         out: &mut [f64],
         sums: &mut [f64; K],
         row: impl Fn(usize, f64, &mut f64) -> [f64; K],
     ) {
-        let length = self.distances.len();
+        let length = self.offsets.len();
         for (offset, out) in out.iter_mut().enumerate() {
             let i = self.rows.start + offset;
             let values = &self.values[offset * length..(offset + 1) * length];
-            for line in 0..length.div_ceil(LINE_VALUES) {
-                prefetch_far(values, RUN_AHEAD + line * LINE_VALUES);
+            for line in 0..length.div_ceil(VALUES_PER_CACHE_LINE) {
+                prefetch_l2(values, RUN_PREFETCH_DISTANCE + line * VALUES_PER_CACHE_LINE);
             }
             let mut sum = 0.0;
-            for (value, distance) in values.iter().zip(self.distances) {
-                sum += value * self.x[i.wrapping_add_signed(*distance)];
+            for (value, col_offset) in values.iter().zip(self.offsets) {
+                sum += value * self.x[i.wrapping_add_signed(*col_offset)];
             }
             let terms = row(i, sum, out);
             for k in 0..K {
@@ -428,14 +441,14 @@ pub(crate) fn fold_chunks<const K: usize>(
 ) -> [f64; K] {
     if y.len() <= CHUNK || !is_parallel(entries) {
         let parts = y.chunks_mut(CHUNK).enumerate();
-        return add_in_order(parts.map(|(number, part)| chunk(number * CHUNK, part)));
+        return sum_in_order(parts.map(|(index, part)| chunk(index * CHUNK, part)));
     }
     let sums: Vec<[f64; K]> = y
         .par_chunks_mut(CHUNK)
         .enumerate()
-        .map(|(number, part)| chunk(number * CHUNK, part))
+        .map(|(index, part)| chunk(index * CHUNK, part))
         .collect();
-    add_in_order(sums.into_iter())
+    sum_in_order(sums.into_iter())
 }
 
 /// As [`fold_chunks`] over two vectors of equal length.
@@ -449,23 +462,23 @@ pub(crate) fn fold_chunks_pair<const K: usize>(
     assert!(y.len() == z.len());
     if y.len() <= CHUNK || !is_parallel(entries) {
         let parts = y.chunks_mut(CHUNK).zip(z.chunks_mut(CHUNK)).enumerate();
-        return add_in_order(parts.map(|(number, (a, b))| chunk(number * CHUNK, a, b)));
+        return sum_in_order(parts.map(|(index, (a, b))| chunk(index * CHUNK, a, b)));
     }
     let sums: Vec<[f64; K]> = y
         .par_chunks_mut(CHUNK)
         .zip(z.par_chunks_mut(CHUNK))
         .enumerate()
-        .map(|(number, (a, b))| chunk(number * CHUNK, a, b))
+        .map(|(index, (a, b))| chunk(index * CHUNK, a, b))
         .collect();
-    add_in_order(sums.into_iter())
+    sum_in_order(sums.into_iter())
 }
 
 /// Whether `entries` of work are worth waking other threads for, where there are any.
 fn is_parallel(entries: usize) -> bool {
-    entries >= PARALLEL_ENTRIES_MIN && parallel::current_num_threads() > 1
+    entries >= MIN_PARALLEL_ENTRIES && parallel::current_num_threads() > 1
 }
 
-fn add_in_order<const K: usize>(sums: impl Iterator<Item = [f64; K]>) -> [f64; K] {
+fn sum_in_order<const K: usize>(sums: impl Iterator<Item = [f64; K]>) -> [f64; K] {
     let mut total = [0.0; K];
     for sum in sums {
         for k in 0..K {
@@ -481,8 +494,8 @@ mod tests {
     use crate::gallery;
     use crate::sparse::system::{LinearSystem, MatrixArrays};
 
-    fn check_product(rows: Rows, expected: Reach) {
-        assert_eq!(rows.reach(), expected);
+    fn check_product(rows: Rows, expected: AccessPattern) {
+        assert_eq!(rows.access_pattern(), expected);
         let x: Vec<f64> = (0..rows.count()).map(|i| (i as f64).sin()).collect();
         let pairs: Vec<Pair> = x.iter().map(|x| Pair([*x, 2.0 * x])).collect();
         let mut y = vec![f64::NAN; x.len()];
@@ -493,19 +506,19 @@ mod tests {
             cols.iter().zip(values).for_each(|(&col, value)| sum += value * x[col as usize]);
             assert_eq!(*y, sum, "row {i}");
             // SAFETY: `i` is below n, the length of `pairs`.
-            let both = unsafe { rows.row_dot_pair::<{ Reach::SCATTERED }>(i, &pairs) };
+            let both = unsafe { rows.row_dot_pair::<{ AccessPattern::SCATTERED }>(i, &pairs) };
             assert_eq!(both, [sum, 2.0 * sum], "row {i}");
         }
     }
 
     #[test]
-    fn a_product_is_the_same_from_wherever_its_numbers_come() {
+    fn product_is_identical_for_all_access_patterns() {
         let small = gallery::diagonally_dominant(500, 2_500, 1).unwrap();
-        check_product(small.rows(), Reach::Cached);
+        check_product(small.rows(), AccessPattern::Cached);
         let grid = gallery::poisson_2d(370, 1).unwrap();
-        check_product(grid.rows(), Reach::Streamed);
+        check_product(grid.rows(), AccessPattern::Streamed);
         let scattered = gallery::diagonally_dominant(140_000, 420_000, 1).unwrap();
-        check_product(scattered.rows(), Reach::Scattered);
+        check_product(scattered.rows(), AccessPattern::Scattered);
     }
 
     /// A band of `width` entries on each side of the diagonal, values all different.
@@ -523,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn stencils_change_no_bit_of_a_product_nor_of_its_sums() {
+    fn stencil_product_is_bitwise_identical() {
         let grids = [
             gallery::poisson_2d(300, 3).unwrap(),
             gallery::poisson_3d(30, 3).unwrap(),
@@ -531,17 +544,17 @@ mod tests {
         ];
         let bands = (0..10).map(|width| band(5_000 + width, width));
         for system in grids.into_iter().chain(bands) {
-            let with = system.rows();
-            assert!(with.stencils.is_some());
-            let without = Rows { stencils: None, ..with };
-            let n = with.count();
+            let with_stencils = system.rows();
+            assert!(with_stencils.stencils.is_some());
+            let without_stencils = Rows { stencils: None, ..with_stencils };
+            let n = with_stencils.count();
             let x: Vec<f64> = (0..n).map(|i| (i as f64).sin()).collect();
             let [mut y, mut expected] = [vec![f64::NAN; n], vec![f64::NAN; n]];
-            let sums = with.product_two_dots(&x, &x, &mut y);
-            assert_eq!(sums, without.product_two_dots(&x, &x, &mut expected));
+            let sums = with_stencils.product_two_dots(&x, &x, &mut y);
+            assert_eq!(sums, without_stencils.product_two_dots(&x, &x, &mut expected));
             assert_eq!(y, expected);
-            let norm = with.residual(&x, system.rhs(), &mut y);
-            assert_eq!(norm, without.residual(&x, system.rhs(), &mut expected));
+            let norm = with_stencils.residual(&x, system.rhs(), &mut y);
+            assert_eq!(norm, without_stencils.residual(&x, system.rhs(), &mut expected));
             assert_eq!(y, expected);
         }
     }

@@ -1,14 +1,14 @@
 //! Sparse systems in CSR form: assembly, vector kernels, residuals and the convergence criterion.
 
 pub mod assembly;
-pub mod draws;
+pub mod convergence;
 pub mod floating;
 pub mod huge_pages;
 pub mod input;
 pub mod iterate;
 pub mod kernel;
 pub mod parallel;
+pub mod random;
 pub mod residual;
-pub mod solved;
 pub mod stencils;
 pub mod system;

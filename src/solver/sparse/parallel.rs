@@ -10,8 +10,8 @@ pub fn current_num_threads() -> usize {
 }
 
 #[cfg(not(feature = "rayon"))]
-pub fn join<A, B>(one: impl FnOnce() -> A, other: impl FnOnce() -> B) -> (A, B) {
-    (one(), other())
+pub fn join<A, B>(first: impl FnOnce() -> A, second: impl FnOnce() -> B) -> (A, B) {
+    (first(), second())
 }
 
 #[cfg(not(feature = "rayon"))]

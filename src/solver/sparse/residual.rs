@@ -14,31 +14,33 @@ pub(crate) fn rounding_limit(problem: &Problem, x: &[f64]) -> f64 {
 
 fn rounding_limits(problem: &Problem, x: &[f64]) -> Vec<f64> {
     let rows = problem.rows;
-    let mut longest = 0;
-    let mut sizes: Vec<f64> = (0..rows.count())
+    let mut max_row_len = 0;
+    let mut magnitudes: Vec<f64> = (0..rows.count())
         .map(|i| {
             let (cols, values) = rows.row(i);
-            longest = longest.max(cols.len());
+            max_row_len = max_row_len.max(cols.len());
             let products =
                 cols.iter().zip(values).map(|(&col, value)| (value * x[col as usize]).abs());
             products.sum::<f64>() + problem.rhs[i].abs()
         })
         .collect();
-    let unit = f64::EPSILON / 2.0;
-    sizes.iter_mut().for_each(|size| *size *= (longest as f64 + 2.0) * unit);
-    sizes
+    let unit_roundoff = f64::EPSILON / 2.0;
+    magnitudes
+        .iter_mut()
+        .for_each(|magnitude| *magnitude *= (max_row_len as f64 + 2.0) * unit_roundoff);
+    magnitudes
 }
 
 /// The rounding limit at a measured iterate, if nothing but rounding keeps it from the threshold: in each row, so
 /// that a large one does not speak for the others. A limit above `‖b‖₂` is none: such an `x` has no digits, and
 /// zero is no worse.
-pub(crate) fn limit_reached(problem: &Problem, iterate: &Iterate) -> Option<f64> {
+pub(crate) fn attained_rounding_limit(problem: &Problem, iterate: &Iterate) -> Option<f64> {
     let limits = rounding_limits(problem, &iterate.x);
     let limit = kernel::norm2(&limits);
-    let share = problem.threshold / (limits.len() as f64).sqrt();
-    let is_explained = |(r, limit): (&f64, &f64)| r.abs() <= limit.max(share);
+    let row_threshold = problem.threshold / (limits.len() as f64).sqrt();
+    let is_within_limit = |(r, limit): (&f64, &f64)| r.abs() <= limit.max(row_threshold);
     let has_digits = limit <= kernel::norm2(problem.rhs);
-    (has_digits && iterate.r.iter().zip(&limits).all(is_explained)).then_some(limit)
+    (has_digits && iterate.r.iter().zip(&limits).all(is_within_limit)).then_some(limit)
 }
 
 /// Measures `r = b − A x` as if with twice the digits. One pass over `A`, some four times as long as a product.
@@ -51,45 +53,46 @@ pub(crate) fn measure_accurately(problem: &Problem, iterate: &mut Iterate) {
     }
     problem.subtract_corrections(x, &mut iterate.r);
     iterate.norm = kernel::norm2(&iterate.r);
-    iterate.is_true = true;
+    iterate.is_true_residual = true;
 }
 
 /// Entries of a direction below this part of the largest are what rounding makes of a solve.
-const NOISE: f64 = 1e-9;
+const NOISE_THRESHOLD: f64 = 1e-9;
 
 /// The smallest `ω` for which some `E` with `|E| ≤ ω |A|` makes `(A + E) z = 0`:
 /// `maxᵢ |A z|ᵢ / (|A| |z|)ᵢ`. Taken for `z` and for `z` without its noise, whichever is smaller; at most 1. Two passes over `A`.
 ///
 /// Source: Oettli and Prager 1964 with `b = 0`.
-pub(crate) fn change_to_singular(rows: Rows, z: &[f64]) -> f64 {
+pub(crate) fn distance_to_singular(rows: Rows, z: &[f64]) -> f64 {
     let largest = kernel::max_abs(z);
-    let cleaned: Vec<f64> =
-        z.iter().map(|z| if z.abs() > NOISE * largest { *z } else { 0.0 }).collect();
-    relative_product(rows, z).min(relative_product(rows, &cleaned))
+    let denoised: Vec<f64> =
+        z.iter().map(|z| if z.abs() > NOISE_THRESHOLD * largest { *z } else { 0.0 }).collect();
+    relative_product(rows, z).min(relative_product(rows, &denoised))
 }
 
 /// The smallest `ω` for which some `E` with `|E| ≤ ω |A|` makes `wᵀ (A + E) z = 0`: `|wᵀ A z| / (|w|ᵀ |A| |z|)`; 0 where
 /// no entry lies between them. One pass over `A`.
-pub(crate) fn change_between(rows: Rows, w: &[f64], z: &[f64]) -> f64 {
-    let of_rows = w.iter().enumerate();
-    let terms = of_rows.flat_map(|(row, w)| {
+pub(crate) fn bilinear_backward_error(rows: Rows, w: &[f64], z: &[f64]) -> f64 {
+    let weights = w.iter().enumerate();
+    let terms = weights.flat_map(|(row, w)| {
         rows.entries(row).map(move |(col, value)| w * value * z[col as usize])
     });
-    let (sum, size) =
-        terms.fold((0.0, 0.0), |(sum, size): (f64, f64), term| (sum + term, size + term.abs()));
-    if size > 0.0 { sum.abs() / size } else { 0.0 }
+    let (sum, magnitude) = terms.fold((0.0, 0.0), |(sum, magnitude): (f64, f64), term| {
+        (sum + term, magnitude + term.abs())
+    });
+    if magnitude > 0.0 { sum.abs() / magnitude } else { 0.0 }
 }
 
 fn relative_product(rows: Rows, z: &[f64]) -> f64 {
     let ratio = |i| {
         let (cols, values) = rows.row(i);
         let terms = || cols.iter().zip(values).map(|(&col, value)| value * z[col as usize]);
-        let size: f64 = terms().map(f64::abs).sum();
-        match size {
+        let magnitude: f64 = terms().map(f64::abs).sum();
+        match magnitude {
             0.0 => 0.0,
             // A row that overflows tells nothing; as NaN it would be dropped from the maximum.
-            _ if !size.is_finite() => 1.0,
-            _ => terms().sum::<f64>().abs() / size,
+            _ if !magnitude.is_finite() => 1.0,
+            _ => terms().sum::<f64>().abs() / magnitude,
         }
     };
     (0..rows.count()).map(ratio).fold(0.0, f64::max)
@@ -103,12 +106,12 @@ mod tests {
     fn check(n: usize, entry: impl Fn(usize, usize) -> f64, z: &[f64], expected: f64) {
         let values = (0..n * n).map(|k| entry(k / n, k % n)).collect();
         let system = LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, vec![1.0; n]);
-        let found = change_to_singular(system.unwrap().rows(), z);
+        let found = distance_to_singular(system.unwrap().rows(), z);
         assert!((found - expected).abs() <= 1e-15, "{found:e} is not {expected:e}");
     }
 
     #[test]
-    fn a_singular_matrix_needs_no_change() {
+    fn singular_matrix_has_zero_distance() {
         check(2, |i, j| [[1.0, 2.0], [2.0, 4.0]][i][j], &[-2.0, 1.0], 0.0);
         // A third unknown that the singular pair does not touch carries only noise.
         let block = |i: usize, j: usize| [[1.0, 2.0, 0.0], [2.0, 4.0, 0.0], [0.0, 0.0, 1.0]][i][j];
@@ -116,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_overflow_do_not_speak_for_singularity() {
+    fn overflow_does_not_imply_singularity() {
         check(2, |i, j| [[1e200, 1e200], [1e200, -1e200]][i][j], &[1e200, 1e200], 1.0);
     }
 
     #[test]
-    fn a_graded_triangle_is_far_from_singular_however_ill_conditioned() {
+    fn ill_conditioned_triangular_matrix_is_far_from_singular() {
         let entry = |i: usize, j: usize| match i.wrapping_sub(j) {
             0 => 1.0,
             1 => 10.0,

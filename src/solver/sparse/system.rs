@@ -1,8 +1,8 @@
 //! The system `A x = b`: assembled from arrays, validated once, well formed ever after.
 
-use crate::sparse::assembly::{self, check_values, matrix_faults};
+use crate::sparse::assembly::{self, check_values, matrix_errors};
 use crate::sparse::stencils::Stencils;
-use crate::types::memory_fault::FaultPlace;
+use crate::types::memory_fault::FaultTarget;
 use crate::types::outcome::Work;
 
 /// An `sprs` matrix in CSR form with 32-bit indices, as the solver stores `A`. Columns ascend within each row.
@@ -26,7 +26,7 @@ pub enum MatrixArrays {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
-pub enum SystemMember {
+pub enum SystemField {
     Rows,
     Cols,
     Values,
@@ -39,35 +39,35 @@ pub enum SystemMember {
 
 /// One thing wrong with an arriving system.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-#[error("{}: expected {expected}, found {found}", self.place())]
-pub struct SystemFault {
-    pub member: SystemMember,
+#[error("{}: expected {expected}, found {found}", self.location())]
+pub struct SystemError {
+    pub field: SystemField,
     /// Position inside the member, where the fault is about one entry.
     pub index: Option<usize>,
     pub expected: String,
     pub found: String,
 }
 
-impl SystemFault {
+impl SystemError {
     /// A fault of a whole member.
-    pub(crate) fn of(member: SystemMember, expected: String, found: String) -> Self {
-        Self { member, index: None, expected, found }
+    pub(crate) fn new(field: SystemField, expected: String, found: String) -> Self {
+        Self { field, index: None, expected, found }
     }
 
     /// A fault of one entry of a member.
-    pub(crate) fn at(member: SystemMember, index: usize, expected: String, found: String) -> Self {
-        Self { member, index: Some(index), expected, found }
+    pub(crate) fn at(field: SystemField, index: usize, expected: String, found: String) -> Self {
+        Self { field, index: Some(index), expected, found }
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         match self.index {
-            Some(index) => format!("{}[{index}]", self.member.as_str()),
-            None => self.member.as_str().to_owned(),
+            Some(index) => format!("{}[{index}]", self.field.as_str()),
+            None => self.field.as_str().to_owned(),
         }
     }
 }
 
-impl SystemMember {
+impl SystemField {
     /// The member's name in a request.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -104,14 +104,14 @@ impl LinearSystem {
         cols: usize,
         arrays: MatrixArrays,
         rhs: Vec<f64>,
-    ) -> Result<Self, Vec<SystemFault>> {
-        let mut faults = rhs_faults(rows, &rhs);
-        if !faults.is_empty() {
-            let mut all = matrix_faults(rows, cols, &arrays);
-            all.append(&mut faults);
+    ) -> Result<Self, Vec<SystemError>> {
+        let mut errors = rhs_errors(rows, &rhs);
+        if !errors.is_empty() {
+            let mut all = matrix_errors(rows, cols, &arrays);
+            all.append(&mut errors);
             return Err(all);
         }
-        Ok(Self::joined(assembly::assemble(rows, cols, arrays)?, rhs))
+        Ok(Self::new_unchecked(assembly::assemble(rows, cols, arrays)?, rhs))
     }
 
     /// Joins a matrix with a right-hand side. Checks everything that the rest of the code relies on; a
@@ -119,19 +119,19 @@ impl LinearSystem {
     ///
     /// # Errors
     /// The faults found, never an empty list.
-    pub fn new(matrix: CsrMatrix, rhs: Vec<f64>) -> Result<Self, Vec<SystemFault>> {
-        let mut faults = assembly::size_faults(matrix.rows(), matrix.cols());
-        check_values(SystemMember::Values, matrix.data(), &mut faults);
-        faults.append(&mut rhs_faults(matrix.rows(), &rhs));
-        if !faults.is_empty() {
-            return Err(faults);
+    pub fn new(matrix: CsrMatrix, rhs: Vec<f64>) -> Result<Self, Vec<SystemError>> {
+        let mut errors = assembly::shape_errors(matrix.rows(), matrix.cols());
+        check_values(SystemField::Values, matrix.data(), &mut errors);
+        errors.append(&mut rhs_errors(matrix.rows(), &rhs));
+        if !errors.is_empty() {
+            return Err(errors);
         }
         let matrix = if matrix.is_csr() { matrix } else { matrix.to_csr() };
-        Ok(Self::joined(matrix, rhs))
+        Ok(Self::new_unchecked(matrix, rhs))
     }
 
-    fn joined(matrix: CsrMatrix, rhs: Vec<f64>) -> Self {
-        let stencils = Stencils::of(matrix.indptr().into_raw_storage(), matrix.indices());
+    fn new_unchecked(matrix: CsrMatrix, rhs: Vec<f64>) -> Self {
+        let stencils = Stencils::detect(matrix.indptr().into_raw_storage(), matrix.indices());
         Self { matrix, stencils, rhs }
     }
 
@@ -141,12 +141,12 @@ impl LinearSystem {
     }
 
     /// Lets a number in memory become another one. O(1).
-    pub(crate) fn suffer(&mut self, place: FaultPlace, row: usize, by: f64) {
+    pub(crate) fn inject_fault(&mut self, target: FaultTarget, row: usize, delta: f64) {
         let first = self.matrix.indptr().into_raw_storage()[row] as usize;
-        match (place, self.matrix.data_mut().get_mut(first)) {
-            (FaultPlace::Matrix, Some(value)) => *value += by,
-            (FaultPlace::Cost, _) => self.rhs[row] += by,
-            (FaultPlace::Matrix, None) | (FaultPlace::Solution, _) => {}
+        match (target, self.matrix.data_mut().get_mut(first)) {
+            (FaultTarget::Matrix, Some(value)) => *value += delta,
+            (FaultTarget::Rhs, _) => self.rhs[row] += delta,
+            (FaultTarget::Matrix, None) | (FaultTarget::Solution, _) => {}
         }
     }
 
@@ -157,14 +157,14 @@ impl LinearSystem {
 
     /// `A` as plain slices.
     pub fn rows(&self) -> Rows<'_> {
-        Rows { stencils: self.stencils.as_ref(), ..Rows::of(&self.matrix) }
+        Rows { stencils: self.stencils.as_ref(), ..Rows::from_matrix(&self.matrix) }
     }
 
     /// `Aᵀ` in compressed rows, which is `A` in compressed columns. O(nnz).
     pub fn transposed(&self) -> CsrMatrix {
         let rows = self.rows();
         let n = self.order();
-        assembly::transposed(n, rows.pointers, rows.indices, rows.values).into_matrix(n, n)
+        assembly::transpose(n, rows.pointers, rows.indices, rows.values).into_matrix(n, n)
     }
 
     /// `b`, length n.
@@ -207,14 +207,14 @@ pub struct Rows<'a> {
 
 impl<'a> Rows<'a> {
     /// Rows of which nothing more is known than their arrays.
-    pub(crate) fn plain(pointers: &'a [u32], indices: &'a [u32], values: &'a [f64]) -> Self {
+    pub(crate) fn new(pointers: &'a [u32], indices: &'a [u32], values: &'a [f64]) -> Self {
         Self { pointers, indices, values, stencils: None }
     }
 
     /// The slices of a matrix stored by rows.
-    pub fn of(matrix: &'a CsrMatrix) -> Self {
+    pub fn from_matrix(matrix: &'a CsrMatrix) -> Self {
         assert!(matrix.is_csr(), "a matrix of a system is stored by rows");
-        Self::plain(matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data())
+        Self::new(matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data())
     }
 
     pub fn count(&self) -> usize {
@@ -237,20 +237,20 @@ impl<'a> Rows<'a> {
     /// `aᵢᵢ`, none where it is not stored. O(entries of the row) for a short row, O(log) for a long one.
     #[inline]
     pub fn diagonal(&self, row: usize) -> Option<f64> {
-        const SHORT: usize = 32;
+        const MAX_LINEAR_SCAN: usize = 32;
         let (cols, values) = self.row(row);
-        let at = match cols.len() <= SHORT {
+        let position = match cols.len() <= MAX_LINEAR_SCAN {
             // Taken without a jump that depends on the columns.
             true => cols.iter().map(|&col| usize::from((col as usize) < row)).sum(),
             false => cols.partition_point(|&col| (col as usize) < row),
         };
-        (cols.get(at) == Some(&(row as u32))).then(|| values[at])
+        (cols.get(position) == Some(&(row as u32))).then(|| values[position])
     }
 
     /// The value at `(row, col)`, 0 where nothing is stored. O(log of the row's entries).
     pub fn value_at(&self, row: usize, col: u32) -> f64 {
         let (cols, values) = self.row(row);
-        cols.binary_search(&col).map_or(0.0, |at| values[at])
+        cols.binary_search(&col).map_or(0.0, |position| values[position])
     }
 
     /// Columns of one row.
@@ -260,14 +260,14 @@ impl<'a> Rows<'a> {
     }
 }
 
-fn rhs_faults(rows: usize, rhs: &[f64]) -> Vec<SystemFault> {
-    let mut faults = vec![];
+fn rhs_errors(rows: usize, rhs: &[f64]) -> Vec<SystemError> {
+    let mut errors = vec![];
     if rhs.len() != rows {
         let expected = format!("{rows} entries, one for each row");
-        faults.push(SystemFault::of(SystemMember::Rhs, expected, format!("{} entries", rhs.len())));
+        errors.push(SystemError::new(SystemField::Rhs, expected, format!("{} entries", rhs.len())));
     }
-    check_values(SystemMember::Rhs, rhs, &mut faults);
-    faults
+    check_values(SystemField::Rhs, rhs, &mut errors);
+    errors
 }
 
 #[cfg(test)]
@@ -279,23 +279,19 @@ mod tests {
     }
 
     #[test]
-    fn faults_of_matrix_and_right_hand_side_arrive_together() {
+    fn reports_matrix_and_rhs_errors_together() {
         let arrays = two_by_two(&[1.0, f64::INFINITY, 0.0, 1.0]);
-        let faults = LinearSystem::assemble(2, 2, arrays, vec![1.0, 2.0, f64::NAN]).unwrap_err();
-        let places: Vec<_> = faults.iter().map(|fault| (fault.member, fault.index)).collect();
+        let errors = LinearSystem::assemble(2, 2, arrays, vec![1.0, 2.0, f64::NAN]).unwrap_err();
+        let locations: Vec<_> = errors.iter().map(|error| (error.field, error.index)).collect();
         assert_eq!(
-            places,
-            [
-                (SystemMember::Values, Some(1)),
-                (SystemMember::Rhs, None),
-                (SystemMember::Rhs, Some(2))
-            ]
+            locations,
+            [(SystemField::Values, Some(1)), (SystemField::Rhs, None), (SystemField::Rhs, Some(2))]
         );
-        assert_eq!(faults[0].to_string(), "values[1]: expected a finite number, found inf");
+        assert_eq!(errors[0].to_string(), "values[1]: expected a finite number, found inf");
     }
 
     #[test]
-    fn a_matrix_stored_by_columns_is_turned_into_rows() {
+    fn converts_csc_to_csr() {
         let by_columns =
             CsrMatrix::new_csc((2, 2), vec![0, 2, 3], vec![0, 1, 1], vec![1.0, 2.0, 3.0]);
         let system = LinearSystem::new(by_columns, vec![0.0; 2]).unwrap();
@@ -305,14 +301,11 @@ mod tests {
     }
 
     #[test]
-    fn a_rectangular_an_empty_and_a_non_finite_matrix_are_refused() {
+    fn rejects_rectangular_empty_and_non_finite_matrices() {
         let wide = CsrMatrix::zero((2, 3));
-        assert_eq!(
-            LinearSystem::new(wide, vec![0.0; 2]).unwrap_err()[0].member,
-            SystemMember::Cols
-        );
+        assert_eq!(LinearSystem::new(wide, vec![0.0; 2]).unwrap_err()[0].field, SystemField::Cols);
         let empty = CsrMatrix::zero((0, 0));
-        assert_eq!(LinearSystem::new(empty, vec![]).unwrap_err()[0].member, SystemMember::Rows);
+        assert_eq!(LinearSystem::new(empty, vec![]).unwrap_err()[0].field, SystemField::Rows);
         let infinite = CsrMatrix::new((1, 1), vec![0, 1], vec![0], vec![f64::INFINITY]);
         assert_eq!(LinearSystem::new(infinite, vec![0.0]).unwrap_err()[0].index, Some(0));
     }

@@ -5,15 +5,15 @@ use proptest::prelude::*;
 use crate::advanced::analysis::{Analysis, Definiteness, DominanceKind, StructuralRank, Verdict};
 use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
 use crate::analysis::SYMMETRY_ROUNDING;
-use crate::tests::support::{grid, solve, system_of};
+use crate::tests::support::{power_grid, solve, system_from_dense};
 use crate::{MethodName, Options};
 
 type Dense = Vec<Vec<f64>>;
 
-fn analysed(dense: &Dense) -> Analysis {
+fn analyze(dense: &Dense) -> Analysis {
     let n = dense.len();
     let arrays = MatrixArrays::Dense { values: dense.concat() };
-    Analysis::of(&LinearSystem::assemble(n, n, arrays, vec![0.0; n]).unwrap())
+    Analysis::new(&LinearSystem::assemble(n, n, arrays, vec![0.0; n]).unwrap())
 }
 
 fn transposed(dense: &Dense) -> Dense {
@@ -23,10 +23,10 @@ fn transposed(dense: &Dense) -> Dense {
 
 /// `|a_ii| − Σ |a_ij|`; exact for small whole numbers.
 fn gaps(dense: &Dense) -> Vec<f64> {
-    let beside = |i: usize| -> f64 {
+    let off_diagonal = |i: usize| -> f64 {
         dense[i].iter().enumerate().filter(|(j, _)| *j != i).map(|(_, a)| a.abs()).sum()
     };
-    (0..dense.len()).map(|i| dense[i][i].abs() - beside(i)).collect()
+    (0..dense.len()).map(|i| dense[i][i].abs() - off_diagonal(i)).collect()
 }
 
 /// Which nodes can be reached from which: Warshall.
@@ -48,12 +48,12 @@ fn expected_dominance(dense: &Dense) -> DominanceKind {
     let gaps = gaps(dense);
     let reach = reachable(dense);
     let n = dense.len();
-    let leads_to_strict = |i: usize| (0..n).any(|j| reach[i][j] && gaps[j] > 0.0);
+    let reaches_strict = |i: usize| (0..n).any(|j| reach[i][j] && gaps[j] > 0.0);
     if gaps.iter().any(|gap| *gap < 0.0) {
         DominanceKind::None
     } else if gaps.iter().all(|gap| *gap > 0.0) {
         DominanceKind::Strict
-    } else if !(0..n).all(leads_to_strict) {
+    } else if !(0..n).all(reaches_strict) {
         DominanceKind::Weak
     } else if reach.iter().flatten().all(|reached| *reached) {
         DominanceKind::Irreducible
@@ -124,8 +124,9 @@ fn stationary_error(dense: &Dense, method: MethodName) -> f64 {
         let before = x.clone();
         for i in 0..n {
             let source = if method == MethodName::Jacobi { &before } else { &x };
-            let beside: f64 = (0..n).filter(|j| *j != i).map(|j| dense[i][j] * source[j]).sum();
-            x[i] = -beside / dense[i][i];
+            let off_diagonal: f64 =
+                (0..n).filter(|j| *j != i).map(|j| dense[i][j] * source[j]).sum();
+            x[i] = -off_diagonal / dense[i][i];
         }
     }
     x.iter().fold(0.0, |worst: f64, a| worst.max(a.abs()))
@@ -149,19 +150,22 @@ fn small_matrix() -> impl Strategy<Value = Dense> {
         .prop_map(|(n, cells, (symmetric, slack, negative), extra)| {
             let mut dense: Dense = (0..n).map(|i| cells[i * n..(i + 1) * n].to_vec()).collect();
             if symmetric {
-                let mirror = transposed(&dense);
+                let transpose = transposed(&dense);
                 for i in 0..n {
                     for j in 0..i {
-                        dense[i][j] = mirror[i][j];
+                        dense[i][j] = transpose[i][j];
                     }
                 }
             }
             for i in 0..n {
                 dense[i][i] = 0.0;
-                let beside: f64 = dense[i].iter().map(|a| a.abs()).sum();
-                let more = if extra[i] > 5 { f64::from(slack) } else { 0.0 };
-                dense[i][i] =
-                    if negative && extra[i] == 0 { -beside - more } else { beside + more };
+                let off_diagonal: f64 = dense[i].iter().map(|a| a.abs()).sum();
+                let margin = if extra[i] > 5 { f64::from(slack) } else { 0.0 };
+                dense[i][i] = if negative && extra[i] == 0 {
+                    -off_diagonal - margin
+                } else {
+                    off_diagonal + margin
+                };
             }
             dense
         })
@@ -171,16 +175,16 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1500))]
 
     #[test]
-    fn findings_agree_with_the_definitions(dense in small_matrix()) {
+    fn analysis_matches_dense_definitions(dense in small_matrix()) {
         let n = dense.len();
-        let found = analysed(&dense);
-        let mirror = transposed(&dense);
+        let found = analyze(&dense);
+        let transpose = transposed(&dense);
         prop_assert_eq!(found.row_dominance.kind, expected_dominance(&dense));
-        prop_assert_eq!(found.column_dominance.kind, expected_dominance(&mirror));
+        prop_assert_eq!(found.column_dominance.kind, expected_dominance(&transpose));
         let smallest = gaps(&dense).into_iter().fold(f64::INFINITY, f64::min);
         prop_assert_eq!(found.row_dominance.min_gap, smallest);
-        prop_assert_eq!(found.symmetry.values, dense == mirror);
-        prop_assert_eq!(found.symmetry.pattern, (0..n).all(|i| (0..n).all(|j| (dense[i][j] != 0.0) == (mirror[i][j] != 0.0))));
+        prop_assert_eq!(found.symmetry.values, dense == transpose);
+        prop_assert_eq!(found.symmetry.pattern, (0..n).all(|i| (0..n).all(|j| (dense[i][j] != 0.0) == (transpose[i][j] != 0.0))));
         if let Some(first) = found.symmetry.first_asymmetry {
             prop_assert_eq!((first.value, first.mirrored), (dense[first.row][first.col], dense[first.col][first.row]));
         }
@@ -190,14 +194,14 @@ proptest! {
         prop_assert_eq!(found.diagonal.first_zero, (0..n).find(|i| dense[*i][*i] == 0.0));
         prop_assert_eq!(found.diagonal.negatives, (0..n).filter(|i| dense[*i][*i] < 0.0).count());
         prop_assert_eq!(found.structure.empty_rows, dense.iter().filter(|row| row.iter().all(|a| *a == 0.0)).count());
-        prop_assert_eq!(found.structure.empty_columns, mirror.iter().filter(|row| row.iter().all(|a| *a == 0.0)).count());
+        prop_assert_eq!(found.structure.empty_columns, transpose.iter().filter(|row| row.iter().all(|a| *a == 0.0)).count());
         let z_matrix = (0..n).all(|i| (0..n).all(|j| i == j || dense[i][j] <= 0.0));
         prop_assert_eq!(found.signs.z_matrix, z_matrix);
     }
 
     #[test]
-    fn what_is_proven_is_true(dense in small_matrix()) {
-        let found = analysed(&dense);
+    fn proven_properties_hold(dense in small_matrix()) {
+        let found = analyze(&dense);
         if found.h_matrix.is_some() {
             prop_assert!(is_h_matrix(&dense), "{:?}", found.h_matrix);
         }
@@ -218,11 +222,11 @@ proptest! {
         if let StructuralRank::Deficient { .. } = found.structure.rank {
             prop_assert!(inverse(&dense).is_none());
         }
-        if found.nonsingular() {
+        if found.is_nonsingular() {
             prop_assert!(inverse(&dense).is_some());
         }
         for method in [MethodName::Jacobi, MethodName::GaussSeidel] {
-            match found.prospect(method).verdict {
+            match found.suitability_for(method).verdict {
                 Verdict::Certain => prop_assert!(stationary_error(&dense, method) < 0.5, "{method}"),
                 Verdict::Impossible if found.diagonal.zeros == 0 && inverse(&dense).is_some() => {
                     // A component of the starting error lies in the growing direction, or rounding is.
@@ -237,13 +241,13 @@ proptest! {
 
 /// Places with values, stored zeros among them: often mirrored, sometimes with another value, and with
 /// sums that rounding spoils.
-fn stored_matrix() -> impl Strategy<Value = (usize, Vec<(u32, u32, f64)>)> {
+fn sparse_matrix() -> impl Strategy<Value = (usize, Vec<(u32, u32, f64)>)> {
     let value =
         prop::sample::select(vec![0.0, 0.1, -0.1, 0.3, -0.7, 1.0, -1.0, 1.0 + f64::EPSILON]);
-    let place = (0u32..12, 0u32..12, value.clone(), value, 0u8..4);
-    (1usize..13, prop::collection::vec(place, 0..50)).prop_map(|(n, places)| {
+    let entry = (0u32..12, 0u32..12, value.clone(), value, 0u8..4);
+    (1usize..13, prop::collection::vec(entry, 0..50)).prop_map(|(n, entries)| {
         let mut stored = std::collections::BTreeMap::new();
-        for (row, col, value, other, kind) in places {
+        for (row, col, value, other, kind) in entries {
             if row as usize >= n || col as usize >= n {
                 continue;
             }
@@ -258,7 +262,7 @@ fn stored_matrix() -> impl Strategy<Value = (usize, Vec<(u32, u32, f64)>)> {
     })
 }
 
-fn analysis_of_stored(n: usize, stored: impl Iterator<Item = (u32, u32, f64)>) -> Analysis {
+fn analyze_triplets(n: usize, stored: impl Iterator<Item = (u32, u32, f64)>) -> Analysis {
     let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
     for (row, col, value) in stored {
         row_indices.push(row);
@@ -266,20 +270,20 @@ fn analysis_of_stored(n: usize, stored: impl Iterator<Item = (u32, u32, f64)>) -
         values.push(value);
     }
     let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
-    Analysis::of(&LinearSystem::assemble(n, n, arrays, vec![0.0; n]).unwrap())
+    Analysis::new(&LinearSystem::assemble(n, n, arrays, vec![0.0; n]).unwrap())
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn symmetry_is_what_every_pair_of_stored_entries_says((n, stored) in stored_matrix()) {
-        let found = analysis_of_stored(n, stored.iter().copied()).symmetry;
+    fn symmetry_matches_pairwise_comparison((n, stored) in sparse_matrix()) {
+        let found = analyze_triplets(n, stored.iter().copied()).symmetry;
         let at = |row: u32, col: u32| {
             stored.iter().find(|entry| (entry.0, entry.1) == (row, col)).map(|entry| entry.2)
         };
         let (mut pattern, mut largest, mut first) = (true, 0.0_f64, None);
-        let diagonal = |at_row: u32| at(at_row, at_row).unwrap_or(0.0).abs().sqrt();
+        let diagonal = |row: u32| at(row, row).unwrap_or(0.0).abs().sqrt();
         let mut is_rounding = true;
         for row in 0..n as u32 {
             for col in 0..n as u32 {
@@ -289,34 +293,34 @@ proptest! {
                     let scale = value.abs().max(mirrored.abs());
                     let difference = (value / scale - mirrored / scale).abs();
                     largest = largest.max(difference);
-                    let beside = difference * (scale / (diagonal(row) * diagonal(col)));
-                    is_rounding &= difference.min(beside) <= SYMMETRY_ROUNDING;
+                    let scaled_difference = difference * (scale / (diagonal(row) * diagonal(col)));
+                    is_rounding &= difference.min(scaled_difference) <= SYMMETRY_ROUNDING;
                     first = first.or(Some((row as usize, col as usize, value, mirrored)));
                 }
             }
         }
         prop_assert_eq!((found.pattern, found.values), (pattern, first.is_none()));
-        prop_assert_eq!(found.up_to_rounding(), is_rounding);
-        let told = found.max_relative_difference;
-        prop_assert!(told == largest || (is_rounding && told < largest), "{told:e}, not {largest:e}");
-        let named = found.first_asymmetry.map(|it| (it.row, it.col, it.value, it.mirrored));
-        prop_assert_eq!(named, first);
+        prop_assert_eq!(found.holds_up_to_rounding(), is_rounding);
+        let reported = found.max_relative_difference;
+        prop_assert!(reported == largest || (is_rounding && reported < largest), "{reported:e}, not {largest:e}");
+        let reported_first = found.first_asymmetry.map(|it| (it.row, it.col, it.value, it.mirrored));
+        prop_assert_eq!(reported_first, first);
     }
 
     /// Rows are summed one by one and columns all at once: two ways to the same numbers, to the bit.
     #[test]
-    fn columns_are_the_rows_of_the_transpose((n, stored) in stored_matrix()) {
-        let found = analysis_of_stored(n, stored.iter().copied());
-        let turned = analysis_of_stored(n, stored.iter().map(|&(row, col, value)| (col, row, value)));
-        prop_assert_eq!(&found.column_dominance, &turned.row_dominance);
-        prop_assert_eq!(&found.row_dominance, &turned.column_dominance);
-        prop_assert_eq!(found.max_column_entries, turned.max_row_entries);
-        prop_assert_eq!(found.norm_one, turned.norm_infinity);
-        prop_assert_eq!(found.symmetric_part_gap, turned.symmetric_part_gap);
-        prop_assert_eq!(found.structure.empty_columns, turned.structure.empty_rows);
-        prop_assert_eq!(found.structure.first_empty_column, turned.structure.first_empty_row);
-        prop_assert_eq!(found.components, turned.components);
-        prop_assert_eq!(found.signs.positive_off_diagonals, turned.signs.positive_off_diagonals);
+    fn column_stats_match_row_stats_of_transpose((n, stored) in sparse_matrix()) {
+        let found = analyze_triplets(n, stored.iter().copied());
+        let transpose = analyze_triplets(n, stored.iter().map(|&(row, col, value)| (col, row, value)));
+        prop_assert_eq!(&found.column_dominance, &transpose.row_dominance);
+        prop_assert_eq!(&found.row_dominance, &transpose.column_dominance);
+        prop_assert_eq!(found.max_column_entries, transpose.max_row_entries);
+        prop_assert_eq!(found.norm_one, transpose.norm_infinity);
+        prop_assert_eq!(found.symmetric_part_gap, transpose.symmetric_part_gap);
+        prop_assert_eq!(found.structure.empty_columns, transpose.structure.empty_rows);
+        prop_assert_eq!(found.structure.first_empty_column, transpose.structure.first_empty_row);
+        prop_assert_eq!(found.components, transpose.components);
+        prop_assert_eq!(found.signs.positive_off_diagonals, transpose.signs.positive_off_diagonals);
         prop_assert_eq!(found.signs.first_positive, stored.iter()
             .find(|(row, col, value)| row != col && *value > 0.0)
             .map(|&(row, col, value)| crate::advanced::analysis::Entry { row: row as usize, col: col as usize, value }));
@@ -325,17 +329,17 @@ proptest! {
 
 /// Stiffness of a truss, whose terms cancel in one triangle and leave a last bit in the other.
 #[test]
-fn what_is_left_of_a_cancellation_is_no_asymmetry() {
+fn cancellation_error_is_not_asymmetry() {
     let dense = vec![vec![2.0, 0.0, -1.0], vec![1e-16, 3.0, 1.0], vec![-1.0, 1.0, 4.0]];
-    let system = system_of(&dense, vec![1.0; 3]);
-    let found = Analysis::of(&system).symmetry;
-    assert!(!found.values && found.up_to_rounding(), "{found:?}");
+    let system = system_from_dense(&dense, vec![1.0; 3]);
+    let found = Analysis::new(&system).symmetry;
+    assert!(!found.values && found.holds_up_to_rounding(), "{found:?}");
     let options = Options { method: MethodName::Cg, ..Options::default() };
     assert!(matches!(solve(system, None, options).unwrap().outcome, Outcome::Converged { .. }));
 }
 
 #[test]
-fn the_shipped_grids_are_what_their_readme_says() {
+fn bundled_grids_match_their_readme() {
     for (name, order, nonzeros, negatives) in [
         ("ieee118", 117, 463, 0),
         ("case300", 299, 1_115, 1),
@@ -345,7 +349,7 @@ fn the_shipped_grids_are_what_their_readme_says() {
         ("case6515rte", 6_514, 22_714, 89),
         ("case9241pegase", 9_240, 37_644, 15),
     ] {
-        let found = Analysis::of(&grid(name));
+        let found = Analysis::new(&power_grid(name));
         assert_eq!((found.order, found.nonzeros), (order, nonzeros), "{name}");
         assert!(found.symmetry.pattern && found.symmetry.values, "{name}");
         assert_eq!(found.diagonal.negatives, negatives, "{name}");
@@ -354,13 +358,13 @@ fn the_shipped_grids_are_what_their_readme_says() {
 }
 
 #[test]
-fn the_indefinite_grid_is_no_case_for_cg_and_says_why() {
-    let found = Analysis::of(&grid("case9241pegase"));
-    let cg = found.prospect(MethodName::Cg);
+fn indefinite_grid_is_unsuitable_for_cg() {
+    let found = Analysis::new(&power_grid("case9241pegase"));
+    let cg = found.suitability_for(MethodName::Cg);
     assert_eq!(cg.verdict, Verdict::Impossible);
     assert!(cg.reason.contains("is -"), "{}", cg.reason);
-    assert_eq!(found.prospect(MethodName::Direct).verdict, Verdict::Possible);
-    assert_eq!(found.prospect(MethodName::Jacobi).verdict, Verdict::Possible);
+    assert_eq!(found.suitability_for(MethodName::Direct).verdict, Verdict::Possible);
+    assert_eq!(found.suitability_for(MethodName::Jacobi).verdict, Verdict::Possible);
 }
 
 /// The Laplacian of a ring with chords, each diagonal summed in floating point, and `ground` joined to node 0.
@@ -368,9 +372,9 @@ fn the_indefinite_grid_is_no_case_for_cg_and_says_why() {
 fn network(resistances: &[u16], chords: &[(usize, usize)], ground: f64) -> Dense {
     let n = resistances.len() - chords.len();
     let ring = (0..n).map(|node| (node, (node + 1) % n));
-    let ends = ring.chain(chords.iter().map(|&(from, onward)| {
+    let ends = ring.chain(chords.iter().map(|&(from, offset)| {
         let from = from % n;
-        (from, (from + 1 + onward % (n - 1)) % n)
+        (from, (from + 1 + offset % (n - 1)) % n)
     }));
     let mut dense = vec![vec![0.0; n]; n];
     dense[0][0] = ground;
@@ -388,39 +392,39 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_network_is_certain_for_its_ground_and_not_for_its_last_bits(
+    fn laplacian_is_proven_nonsingular_only_if_grounded(
         resistances in prop::collection::vec(1u16..5_000, 13..40),
         chords in prop::collection::vec((0usize..40, 0usize..40), 0..10),
         exponent in -6i32..4,
     ) {
-        let floating = analysed(&network(&resistances, &chords, 0.0));
+        let floating = analyze(&network(&resistances, &chords, 0.0));
         prop_assert_eq!(floating.row_dominance.kind, DominanceKind::Weak);
-        prop_assert!(!floating.nonsingular() && !floating.m_matrix);
+        prop_assert!(!floating.is_nonsingular() && !floating.m_matrix);
         prop_assert_eq!(&floating.definiteness, &Definiteness::Unknown);
         prop_assert!(floating.suitability.iter().all(|found| found.verdict == Verdict::Possible));
 
-        let grounded = analysed(&network(&resistances, &chords, 10f64.powi(exponent)));
+        let grounded = analyze(&network(&resistances, &chords, 10f64.powi(exponent)));
         prop_assert_eq!(grounded.row_dominance.kind, DominanceKind::Irreducible);
-        prop_assert!(grounded.nonsingular() && grounded.m_matrix);
+        prop_assert!(grounded.is_nonsingular() && grounded.m_matrix);
         prop_assert_eq!(&grounded.definiteness, &Definiteness::Positive);
         for method in [MethodName::GaussSeidel, MethodName::Cg, MethodName::Direct] {
-            prop_assert_eq!(grounded.prospect(method).verdict, Verdict::Certain);
+            prop_assert_eq!(grounded.suitability_for(method).verdict, Verdict::Certain);
         }
     }
 }
 
 #[test]
-fn a_grid_summed_in_floating_point_is_as_dominant_as_it_is_meant_to_be() {
-    let found = Analysis::of(&grid("ieee118"));
+fn dominance_check_tolerates_rounded_diagonal() {
+    let found = Analysis::new(&power_grid("ieee118"));
     let dominance = &found.row_dominance;
     assert_eq!((dominance.kind, dominance.violated_lines), (DominanceKind::Irreducible, 0));
     assert!(dominance.rounding_lines > 0);
-    assert_eq!(found.prospect(MethodName::Cg).verdict, Verdict::Certain);
+    assert_eq!(found.suitability_for(MethodName::Cg).verdict, Verdict::Certain);
 }
 
 #[test]
-fn rounding_explains_none_of_the_violations_that_make_a_grid_indefinite() {
-    let found = Analysis::of(&grid("case9241pegase"));
+fn real_dominance_violations_are_not_attributed_to_rounding() {
+    let found = Analysis::new(&power_grid("case9241pegase"));
     let dominance = &found.row_dominance;
     assert_eq!((dominance.kind, dominance.violated_lines), (DominanceKind::None, 25));
     let first = dominance.first_violation.unwrap();

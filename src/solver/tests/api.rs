@@ -9,8 +9,8 @@ use weir_solver::{
     Status, Update, gallery, solve, sprs,
 };
 
-use super::oracle::{Dense, Draws, dense_of, dense_solution, residual_norm};
-use super::proof::exact;
+use super::error_bounds::exact;
+use super::oracle::{Dense, TestRng, dense_solution, residual_norm, to_dense};
 
 fn triplets(a: &Dense) -> Matrix {
     let entries = (0..a.len()).flat_map(|i| (0..a.len()).map(move |j| (i, j, a[i][j])));
@@ -26,15 +26,15 @@ fn poisson(side: usize, method: MethodName) -> Solver {
 fn assert_within_bound(solver: &mut Solver, a: &Dense, b: &[f64]) {
     let (expected, x, bound) = (dense_solution(a, b).unwrap(), solver.x(), solver.error_bound());
     for (i, expected) in expected.iter().enumerate() {
-        let (value, of_entry) = solver.entry(i).unwrap();
+        let (value, entry_bound) = solver.entry(i).unwrap();
         let error = (x[i] - expected).abs() - 1e-13 * expected.abs().max(1.0);
         assert_eq!(value, x[i]);
-        assert!(error <= bound.absolute.min(of_entry.absolute), "x[{i}]: {error:e} > {bound}");
+        assert!(error <= bound.absolute.min(entry_bound.absolute), "x[{i}]: {error:e} > {bound}");
     }
 }
 
 #[test]
-fn every_form_of_a_matrix_gives_the_same_solution() {
+fn all_matrix_formats_give_same_solution() {
     // Unsorted, with a duplicate at (0, 0).
     let entries = [(2, 0, 1.0), (0, 0, 3.0), (0, 1, 2.0), (1, 1, 5.0), (2, 2, 4.0), (0, 0, 1.0)];
     let mut coo = sprs::TriMat::new((3, 3));
@@ -89,7 +89,7 @@ fn extreme_magnitudes_are_solved_once_but_cannot_be_updated() {
 }
 
 #[test]
-fn a_rejected_update_changes_nothing() {
+fn rejected_update_changes_nothing() {
     let mut solver = poisson(4, MethodName::Hybrid);
     let before = (solver.matrix(), solver.rhs().to_vec());
     let mut stale = Update::new().add_entry(0, 0, 1.0);
@@ -103,7 +103,7 @@ fn a_rejected_update_changes_nothing() {
 }
 
 #[test]
-fn an_island_is_diagnosed_and_the_solver_recovers() {
+fn island_is_diagnosed_and_solver_recovers() {
     // A chain of three nodes, grounded at node 0.
     let a = vec![vec![2.0, -1.0, 0.0], vec![-1.0, 2.0, -1.0], vec![0.0, -1.0, 1.0]];
     let b = [0.0, 0.0, 1.5];
@@ -129,7 +129,7 @@ fn an_island_is_diagnosed_and_the_solver_recovers() {
 }
 
 #[test]
-fn an_update_repairs_a_system_at_any_stage_of_its_failing_solve() {
+fn update_fixes_system_at_any_stage_of_failing_solve() {
     for steps in 0..12 {
         let mut solver = Solver::new(sprs::CsMat::eye(3), [1.0; 3], Options::default()).unwrap();
         solver.apply(&Update::new().set_entry(0, 0, 0.0)).unwrap();
@@ -141,30 +141,30 @@ fn an_update_repairs_a_system_at_any_stage_of_its_failing_solve() {
 }
 
 #[test]
-fn a_method_that_fails_names_one_that_works() {
+fn failed_method_gives_hint() {
     let a = vec![vec![1.0, 3.0], vec![2.0, 1.0]];
-    let kind_of = |method| {
+    let error_kind = |method| {
         let error = solve(triplets(&a), [1.0, 1.0], Options { method, ..Options::default() });
         assert!(error.as_ref().unwrap_err().hint().is_some(), "{error:?}");
         error.unwrap_err().kind()
     };
-    assert_eq!(kind_of(MethodName::Cg), ErrorKind::UnsuitableMethod);
-    assert_eq!(kind_of(MethodName::Jacobi), ErrorKind::Diverged);
+    assert_eq!(error_kind(MethodName::Cg), ErrorKind::UnsuitableMethod);
+    assert_eq!(error_kind(MethodName::Jacobi), ErrorKind::Diverged);
 }
 
 #[test]
-fn small_budgets_and_other_threads_give_the_same_bits_as_settle() {
+fn stepping_across_threads_is_bit_identical_to_settle() {
     for method in [MethodName::Hybrid, MethodName::Cg] {
-        let (mut whole, mut sliced) = (poisson(120, method), poisson(120, method));
+        let (mut unsliced, mut sliced) = (poisson(120, method), poisson(120, method));
         let mut calls = 0;
         for row in [7, 5_000, 9] {
-            whole.settle().unwrap();
+            unsliced.settle().unwrap();
             while sliced.step(1).unwrap() != Status::Idle {
                 calls += 1;
             }
-            assert_eq!(whole.solution(), sliced.solution());
+            assert_eq!(unsliced.solution(), sliced.solution());
             let update = Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25);
-            whole.apply(&update).unwrap();
+            unsliced.apply(&update).unwrap();
             let apply = move || sliced.apply(&update).map(|_| sliced);
             sliced = std::thread::scope(|scope| scope.spawn(apply).join()).unwrap().unwrap();
         }
@@ -174,14 +174,14 @@ fn small_budgets_and_other_threads_give_the_same_bits_as_settle() {
 
 /// The clock is read after every piece of work, so it can cancel at an exact point.
 #[test]
-fn a_solve_cancelled_at_any_point_resumes() {
-    for readings in 0..24 {
+fn solve_resumes_after_cancellation_at_any_point() {
+    for clock_reads in 0..24 {
         let (mut solver, token) = (poisson(110, MethodName::Hybrid), CancelToken::new());
         let (count, canceller) = (AtomicU64::new(0), token.clone());
         solver.set_cancel_token(token.clone());
         solver.set_clock(move || {
             let count = count.fetch_add(1, Ordering::Relaxed);
-            if count == readings {
+            if count == clock_reads {
                 canceller.cancel();
             }
             Duration::from_millis(count)
@@ -206,12 +206,12 @@ fn a_solve_cancelled_at_any_point_resumes() {
             }
             solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
         }
-        assert_eq!(kinds, [ErrorKind::Cancelled], "after {readings} readings");
+        assert_eq!(kinds, [ErrorKind::Cancelled], "after {clock_reads} readings");
     }
 }
 
 #[test]
-fn a_cancelled_solver_does_no_work() {
+fn cancelled_solver_does_no_work() {
     let (mut solver, token) = (poisson(30, MethodName::Cg), CancelToken::new());
     solver.set_cancel_token(token.clone());
     token.cancel();
@@ -221,7 +221,7 @@ fn a_cancelled_solver_does_no_work() {
 }
 
 #[test]
-fn a_cancelled_solver_can_be_read_updated_and_given_a_new_token() {
+fn cancelled_solver_accepts_reads_updates_and_new_token() {
     let (mut solver, token) = (poisson(17, MethodName::Cg), CancelToken::new());
     solver.set_cancel_token(token.clone());
     solver.settle().unwrap();
@@ -244,14 +244,14 @@ fn a_cancelled_solver_can_be_read_updated_and_given_a_new_token() {
 }
 
 #[test]
-fn a_tiny_diagonal_of_an_indefinite_matrix_does_not_spoil_the_solution() {
+fn bound_holds_for_indefinite_matrix_with_tiny_diagonal() {
     for tiny in [1e-8, 1e-12, 1e-16, 1e-20, 1e-28] {
         let small = vec![vec![tiny, -0.7], vec![-0.7, 0.700000000002]];
         let mut large = vec![vec![0.0; 6]; 6];
         let diagonal = [(0, 0, 1e-12), (1, 1, tiny), (3, 3, 3e8), (4, 4, 2.3), (5, 5, -0.7)];
-        let rest =
+        let off_diagonal =
             [(0, 1, -2.0), (0, 3, -2.0), (1, 2, -3.0), (2, 3, 0.3), (3, 4, -0.3), (4, 5, -1.0)];
-        for (i, j, value) in diagonal.into_iter().chain(rest) {
+        for (i, j, value) in diagonal.into_iter().chain(off_diagonal) {
             (large[i][j], large[j][i]) = (value, value);
         }
         for (a, b) in [(small, vec![-7e7, -7e-13]), (large, vec![0.0, 3e11, 0.0, 0.0, 0.0, 0.0])] {
@@ -266,7 +266,7 @@ fn a_tiny_diagonal_of_an_indefinite_matrix_does_not_spoil_the_solution() {
 }
 
 #[test]
-fn no_estimate_is_given_where_nothing_supports_it() {
+fn no_bound_for_nearly_singular_update_or_failed_solve() {
     let a = triplets(&vec![vec![1.0, 2.0], vec![2.0, 1.0]]);
     let mut solver = Solver::new(a, [1.0, 1.0], Options::default()).unwrap();
     solver.settle().unwrap();
@@ -281,7 +281,7 @@ fn no_estimate_is_given_where_nothing_supports_it() {
 }
 
 #[test]
-fn values_near_underflow_cause_neither_a_livelock_nor_a_false_proof() {
+fn near_underflow_causes_no_livelock_or_false_bound() {
     let scalar = |a: f64| Matrix::from_triplets(1, [(0, 0, a)]);
     let options = Options { max_memory_bytes: 1, update_tolerance: 1e-300, ..Options::default() };
     let mut solver = Solver::new(scalar(0.01), [0.0], options).unwrap();
@@ -299,7 +299,7 @@ fn values_near_underflow_cause_neither_a_livelock_nor_a_false_proof() {
 }
 
 #[test]
-fn an_update_that_changes_nothing_leaves_a_solution_at_the_rounding_floor_settled() {
+fn noop_update_stays_settled_at_rounding_floor() {
     let a = triplets(&vec![vec![1.000001, -1.0], vec![-1.0, 1.0]]);
     let mut solver = Solver::new(a, [1.0, 0.3], Options::default()).unwrap();
     for update in [Update::new(), Update::new().add_rhs(1, 0.0)] {
@@ -312,10 +312,10 @@ fn an_update_that_changes_nothing_leaves_a_solution_at_the_rounding_floor_settle
 }
 
 #[test]
-fn a_clock_that_jumps_is_harmless() {
-    let (mut solver, readings) = (poisson(4, MethodName::Hybrid), AtomicU64::new(0));
+fn clock_jumps_are_tolerated() {
+    let (mut solver, clock_reads) = (poisson(4, MethodName::Hybrid), AtomicU64::new(0));
     let times = [Duration::ZERO, Duration::MAX];
-    solver.set_clock(move || times[readings.fetch_add(1, Ordering::Relaxed) as usize % 2]);
+    solver.set_clock(move || times[clock_reads.fetch_add(1, Ordering::Relaxed) as usize % 2]);
     for row in 0..16 {
         solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
         solver.settle().unwrap();
@@ -328,17 +328,17 @@ proptest! {
     /// Updates arrive at any stage, also before the first solution, on both sides of the size up to which a change of
     /// `A` is solved from scratch.
     #[test]
-    fn the_bound_holds_at_every_stage_of_any_sequence_of_updates(seed: u64, is_large: bool) {
-        let (mut draws, n) = (Draws::seeded(seed), if is_large { 210 } else { 12 });
+    fn bound_holds_throughout_random_updates(seed: u64, is_large: bool) {
+        let (mut rng, n) = (TestRng::seeded(seed), if is_large { 210 } else { 12 });
         let system = gallery::diagonally_dominant(n, 5 * n, seed).unwrap();
-        let (mut a, mut b) = (dense_of(&system), system.rhs().to_vec());
+        let (mut a, mut b) = (to_dense(&system), system.rhs().to_vec());
         let mut solver = Solver::new(system.matrix(), b.clone(), Options::default()).unwrap();
         for version in 1..=5 {
-            for _ in 0..draws.below(4) {
+            for _ in 0..rng.below(4) {
                 solver.step(0).unwrap();
             }
             assert_within_bound(&mut solver, &a, &b);
-            let (row, col, value) = (draws.below(n), draws.below(n), draws.number());
+            let (row, col, value) = (rng.below(n), rng.below(n), rng.number());
             let diagonal = 2.0 * a[row][row].signum();
             b[row] += value;
             a[row][row] += diagonal;

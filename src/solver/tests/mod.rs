@@ -1,18 +1,18 @@
 //! Tests of the solver against independent oracles. `api` uses only the public API. The others may look inside, which
 //! is why they are compiled with the library.
 
-mod amg;
+mod amg_hierarchy;
+mod amg_solve;
 mod analysis;
 mod api;
+mod assembly;
 mod dense_rows;
 mod drift;
-mod kinds;
-mod live;
-mod live_engine;
+mod error_bounds;
+mod hard_systems;
+mod live_state;
+mod live_system;
 mod methods;
-mod multigrid;
 mod oracle;
-mod path;
-mod proof;
 mod support;
-mod systems;
+mod updatable_factor;

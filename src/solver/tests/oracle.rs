@@ -2,23 +2,23 @@
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use weir_solver::advanced::{LinearSystem, MatrixArrays, draws};
+use weir_solver::advanced::{LinearSystem, MatrixArrays, random};
 
 /// Draws of a test, all of them from its seed.
-pub struct Draws(ChaCha8Rng);
+pub struct TestRng(ChaCha8Rng);
 
-impl Draws {
+impl TestRng {
     pub fn seeded(seed: u64) -> Self {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }
 
     pub fn below(&mut self, count: usize) -> usize {
-        draws::below(&mut self.0, count)
+        random::uniform_index(&mut self.0, count)
     }
 
     /// Uniform in [−1, 1).
     pub fn number(&mut self) -> f64 {
-        draws::signed(&mut self.0)
+        random::uniform_signed(&mut self.0)
     }
 
     /// A multiple of an eighth from 1/8 to 8: binary holds it, and sums of some, exactly.
@@ -27,8 +27,8 @@ impl Draws {
     }
 
     /// A whole number from `-most` to `most`.
-    pub fn whole(&mut self, most: usize) -> f64 {
-        self.below(2 * most + 1) as f64 - most as f64
+    pub fn integer(&mut self, max: usize) -> f64 {
+        self.below(2 * max + 1) as f64 - max as f64
     }
 }
 
@@ -36,7 +36,7 @@ impl Draws {
 pub type Dense = Vec<Vec<f64>>;
 
 /// The system of a dense matrix, stored without its zeros.
-pub fn system_of(dense: &Dense, rhs: Vec<f64>) -> LinearSystem {
+pub fn system_from_dense(dense: &Dense, rhs: Vec<f64>) -> LinearSystem {
     let n = dense.len();
     let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
     for (row, entries) in dense.iter().enumerate() {
@@ -53,7 +53,7 @@ pub fn system_of(dense: &Dense, rhs: Vec<f64>) -> LinearSystem {
 }
 
 /// The matrix of a system, with its zeros.
-pub fn dense_of(system: &LinearSystem) -> Dense {
+pub fn to_dense(system: &LinearSystem) -> Dense {
     let order = system.order();
     let mut dense = vec![vec![0.0; order]; order];
     for (row, entries) in dense.iter_mut().enumerate() {
@@ -85,8 +85,8 @@ pub fn dense_solution(dense: &Dense, rhs: &[f64]) -> Option<Vec<f64>> {
     }
     let mut x = vec![0.0; n];
     for k in (0..n).rev() {
-        let known: f64 = (k + 1..n).map(|j| rows[k][j] * x[j]).sum();
-        x[k] = (rows[k][n] - known) / rows[k][k];
+        let sum: f64 = (k + 1..n).map(|j| rows[k][j] * x[j]).sum();
+        x[k] = (rows[k][n] - sum) / rows[k][k];
     }
     Some(x)
 }

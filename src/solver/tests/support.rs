@@ -4,19 +4,19 @@ use std::ops::{Deref, DerefMut};
 
 pub use super::oracle::*;
 use crate::advanced::analysis::Analysis;
-use crate::advanced::{DeltaFault, Diagnosis, LinearSystem, LiveStop, Outcome, Refusal};
-use crate::cold::Engine;
-use crate::live::engine::LiveEngine;
-use crate::live::system::Applied;
+use crate::advanced::{Diagnosis, LinearSystem, MethodError, Outcome, StrategyError, UpdateError};
+use crate::cold::ColdSolve;
+use crate::live::state::LiveState;
+use crate::live::system::AppliedUpdate;
 use crate::phase::Phase;
 use crate::types::outcome::Step;
 use crate::{Matrix, Options, Solver, Status, Update};
 
 /// Matrix entries after which a solve counts as a livelock.
-const WORK_MAX: u64 = 2_000_000_000;
+const MAX_WORK: u64 = 2_000_000_000;
 
 /// Reads a power grid from `scenarios/systems`.
-pub fn grid(name: &str) -> LinearSystem {
+pub fn power_grid(name: &str) -> LinearSystem {
     let path = format!("{}/../../scenarios/systems/{name}", env!("CARGO_MANIFEST_DIR"));
     let a = sprs::io::read_matrix_market::<f64, u32, _>(format!("{path}.mtx")).unwrap();
     let b = std::fs::read_to_string(format!("{path}_b.mtx")).unwrap();
@@ -26,7 +26,7 @@ pub fn grid(name: &str) -> LinearSystem {
 
 /// How a solve went.
 #[derive(Debug)]
-pub struct Solved {
+pub struct SolveResult {
     pub outcome: Outcome,
     pub x: Vec<f64>,
     pub iterations: u64,
@@ -38,60 +38,60 @@ pub fn solve(
     system: LinearSystem,
     guess: Option<Vec<f64>>,
     options: Options,
-) -> Result<Solved, Refusal> {
-    let analysis = Analysis::of(&system);
-    let steps_max = options.max_iterations + 100;
-    let mut engine = Engine::new(system, analysis, guess, options)?;
+) -> Result<SolveResult, MethodError> {
+    let analysis = Analysis::new(&system);
+    let max_steps = options.max_iterations + 100;
+    let mut cold = ColdSolve::new(system, analysis, guess, options)?;
     let mut steps = vec![];
     loop {
-        let step = engine.step();
+        let step = cold.step();
         steps.push(step.clone());
-        assert!(steps.len() as u64 <= steps_max, "the solve does not end");
+        assert!(steps.len() as u64 <= max_steps, "the solve does not end");
         if let Step::Finished(outcome) = step {
-            let x = engine.solution().to_vec();
-            let iterations = engine.iteration();
-            return Ok(Solved { outcome, x, iterations, steps });
+            let x = cold.solution().to_vec();
+            let iterations = cold.iteration();
+            return Ok(SolveResult { outcome, x, iterations, steps });
         }
     }
 }
 
 /// A live [`Solver`] that dereferences to its engine, so that a test can also run one strategy directly.
-pub struct Live(pub Solver);
+pub struct LiveSolver(pub Solver);
 
-impl Live {
+impl LiveSolver {
     /// Takes over a cold solve in any state.
-    pub fn of(cold: Engine) -> Self {
-        let mut solver = Solver::of_cold(cold);
+    pub fn from_cold(cold: ColdSolve) -> Self {
+        let mut solver = Solver::from_cold(cold);
         solver.phases.go_live().unwrap();
         Self(solver)
     }
 
     /// Solves the system and goes live, without any setup for later updates.
     pub fn solved(system: LinearSystem, guess: Option<Vec<f64>>, options: Options) -> Self {
-        let analysis = Analysis::of(&system);
-        let mut cold = Engine::new(system, analysis, guess, options).unwrap();
+        let analysis = Analysis::new(&system);
+        let mut cold = ColdSolve::new(system, analysis, guess, options).unwrap();
         while !matches!(cold.step(), Step::Finished(_)) {}
-        Self::of(cold)
+        Self::from_cold(cold)
     }
 
-    pub fn apply(&mut self, update: &Update) -> Result<u64, Vec<DeltaFault>> {
+    pub fn apply(&mut self, update: &Update) -> Result<u64, Vec<UpdateError>> {
         self.0.apply(update).map_err(|error| match error.diagnosis() {
-            Diagnosis::Update(faults) => faults.clone(),
+            Diagnosis::Update(errors) => errors.clone(),
             _ => panic!("{error:?}"),
         })
     }
 
     /// Applies an update to the engine alone, for a test that runs strategies directly. [`Solver::apply`] would leave a
     /// small system without a proven bound to a solve from scratch.
-    pub fn edit(&mut self, update: &Update) -> Result<Applied, Vec<DeltaFault>> {
-        LiveEngine::apply(self, update)
+    pub fn apply_to_state(&mut self, update: &Update) -> Result<AppliedUpdate, Vec<UpdateError>> {
+        LiveState::apply(self, update)
     }
 
     /// Works until the solver is idle. Returns the reason if the system is not settled.
-    pub fn settle(&mut self) -> Option<LiveStop> {
-        match self.0.step(WORK_MAX) {
+    pub fn settle(&mut self) -> Option<StrategyError> {
+        match self.0.step(MAX_WORK) {
             Ok(Status::Idle) => None,
-            Ok(status) => panic!("still {status:?} after {WORK_MAX} entries"),
+            Ok(status) => panic!("still {status:?} after {MAX_WORK} entries"),
             Err(error) => match error.diagnosis() {
                 Diagnosis::Stuck(stop) => Some(stop.clone()),
                 _ => panic!("{error:?}"),
@@ -100,17 +100,17 @@ impl Live {
     }
 }
 
-impl Deref for Live {
-    type Target = LiveEngine;
+impl Deref for LiveSolver {
+    type Target = LiveState;
 
-    fn deref(&self) -> &LiveEngine {
+    fn deref(&self) -> &LiveState {
         let Phase::Live(live) = self.0.phases.get() else { unreachable!("it went live") };
-        live.engine()
+        live.state()
     }
 }
 
-impl DerefMut for Live {
-    fn deref_mut(&mut self) -> &mut LiveEngine {
-        self.0.phases.go_live().unwrap().engine_mut()
+impl DerefMut for LiveSolver {
+    fn deref_mut(&mut self) -> &mut LiveState {
+        self.0.phases.go_live().unwrap().state_mut()
     }
 }

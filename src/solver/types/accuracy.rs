@@ -5,15 +5,15 @@ use std::fmt;
 use crate::types::undetermined::Undetermined;
 
 /// Relative errors from which on no digit is certain, or fewer than three.
-const NO_DIGIT: f64 = 0.5;
-const THREE_DIGITS: f64 = 1e-3;
+const NO_DIGITS_ERROR: f64 = 0.5;
+const THREE_DIGITS_ERROR: f64 = 1e-3;
 
 /// The accuracy of a solution `x`.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Accuracy {
     /// Bound on `‖x* − x‖∞`, where `x*` is the exact solution for `A` and `b` as they are stored.
-    pub error_bound: StatedBound,
+    pub error_bound: ErrorBound,
     /// A warning, if fewer than three digits of `x` are certain.
     pub accuracy_warning: Option<String>,
     /// Whether rounding errors keep the residual above the tolerance. `x` then has the best attainable accuracy.
@@ -26,7 +26,7 @@ pub struct Accuracy {
 
 impl Accuracy {
     /// Creates a report that has only this bound.
-    pub fn of_bound(error_bound: StatedBound) -> Self {
+    pub fn from_bound(error_bound: ErrorBound) -> Self {
         Self {
             error_bound,
             accuracy_warning: None,
@@ -39,12 +39,12 @@ impl Accuracy {
     /// What is to be said of an `x` with this relative error, which rounding of `A` would change by `sensitivity`.
     pub(crate) fn accuracy_warning(error: f64, sensitivity: f64) -> Option<&'static str> {
         match (error, sensitivity) {
-            (NO_DIGIT.., _) => Some("no digit of x is certain"),
-            (THREE_DIGITS.., _) => Some("fewer than three digits of x are certain"),
-            (_, NO_DIGIT..) => Some(
+            (NO_DIGITS_ERROR.., _) => Some("no digit of x is certain"),
+            (THREE_DIGITS_ERROR.., _) => Some("fewer than three digits of x are certain"),
+            (_, NO_DIGITS_ERROR..) => Some(
                 "the matrix is nearly singular: x is right for its entries as they are, and no digit is certain if they are rounded",
             ),
-            (_, THREE_DIGITS..) => Some(
+            (_, THREE_DIGITS_ERROR..) => Some(
                 "the matrix is nearly singular: x is right for its entries as they are, and fewer than three digits are certain if they are rounded",
             ),
             (_, _) => None,
@@ -80,7 +80,7 @@ impl BoundKind {
 /// An upper bound on the error of `x` in the maximum norm, or on the error of one entry.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct StatedBound {
+pub struct ErrorBound {
     /// Whether the bound is proven or estimated.
     pub kind: BoundKind,
     /// Bound on the absolute error, in the units of `x`. Infinite if `kind` is [`BoundKind::None`].
@@ -90,7 +90,7 @@ pub struct StatedBound {
 }
 
 /// Prints the absolute bound, rounded up to two digits, and its kind: `1.3e-9 (proven)`.
-impl fmt::Display for StatedBound {
+impl fmt::Display for ErrorBound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.kind == BoundKind::None {
             return f.write_str("unknown");
@@ -100,21 +100,21 @@ impl fmt::Display for StatedBound {
     }
 }
 
-impl StatedBound {
+impl ErrorBound {
     /// The absence of a bound.
     pub const NONE: Self = Self { kind: BoundKind::None, absolute: f64::INFINITY, relative: None };
 
     /// Whether it guarantees three digits, so that `x` needs no warning.
     pub(crate) fn is_tight(self) -> bool {
-        self.relative.is_some_and(|relative| relative < THREE_DIGITS)
+        self.relative.is_some_and(|relative| relative < THREE_DIGITS_ERROR)
     }
 
     /// A bound of something that is now `size`.
-    pub(crate) fn stated(kind: BoundKind, absolute: f64, size: f64) -> Self {
-        let least = (size.abs() - absolute).next_down();
+    pub(crate) fn new(kind: BoundKind, absolute: f64, magnitude: f64) -> Self {
+        let min_magnitude = (magnitude.abs() - absolute).next_down();
         let relative = match () {
             () if absolute == 0.0 => Some(0.0),
-            () if least > 0.0 => Some((absolute / least).next_up()),
+            () if min_magnitude > 0.0 => Some((absolute / min_magnitude).next_up()),
             () => None,
         };
         Self { kind, absolute, relative }

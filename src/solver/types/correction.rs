@@ -1,10 +1,10 @@
 //! What can be done about a solve that has gone astray, and what was done. When it is done is decided by
-//! the caller (`policy::correcting`).
+//! the caller (`policy::correction`).
 
 use crate::types::options::{MethodName, PreconditionerName};
 
 /// What the weight of a relaxation's steps is multiplied with (plan 5.4).
-pub const DAMPING: f64 = 0.8;
+pub const DAMPING_FACTOR: f64 = 0.8;
 
 /// A way to bring a solve back, the mildest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,21 +43,21 @@ impl Correction {
 
 /// Which corrections change anything at present.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Remedies {
-    pub damps: bool,
-    pub preconditions: bool,
-    pub changes_method: bool,
+pub struct AvailableCorrections {
+    pub can_damp: bool,
+    pub can_precondition: bool,
+    pub can_switch_method: bool,
 }
 
 /// What a correction came to.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Corrected {
+pub struct CorrectionReport {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
     /// The weight of a relaxation's steps, where such a method is in force.
     pub damping: Option<f64>,
     /// `‖b − A x‖₂` as it was believed to be, and as it was measured afterwards.
-    pub believed_norm: f64,
+    pub tracked_norm: f64,
     pub residual_norm: f64,
     /// Rows that were mended.
     pub repaired_rows: usize,

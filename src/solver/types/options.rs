@@ -100,7 +100,7 @@ impl Sweep {
 /// The error of parsing a [`MethodName`], [`PreconditionerName`] or [`Sweep`] from text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{found}` is not one of {}", expected.join(", "))]
-pub struct UnknownName {
+pub struct ParseNameError {
     pub found: String,
     pub expected: Vec<&'static str>,
 }
@@ -114,11 +114,11 @@ macro_rules! named {
         }
 
         impl FromStr for $kind {
-            type Err = UnknownName;
+            type Err = ParseNameError;
 
             fn from_str(text: &str) -> Result<Self, Self::Err> {
                 Self::ALL.into_iter().find(|name| name.as_str() == text).ok_or_else(|| {
-                    UnknownName {
+                    ParseNameError {
                         found: text.to_owned(),
                         expected: Self::ALL.iter().map(|name| name.as_str()).collect(),
                     }
@@ -189,17 +189,17 @@ impl Default for Options {
 
 /// An option outside its range.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-#[error("`{member}` must be {expected}, found {found}")]
-pub struct OptionFault {
+#[error("`{field}` must be {expected}, found {found}")]
+pub struct OptionError {
     /// The member's name, as in [`Options`].
-    pub member: &'static str,
+    pub field: &'static str,
     pub expected: &'static str,
     pub found: String,
 }
 
 impl Options {
     /// Returns every option that is out of range, in the order of the fields.
-    pub fn faults(&self) -> Vec<OptionFault> {
+    pub fn errors(&self) -> Vec<OptionError> {
         let checks: [(bool, &'static str, &'static str, String); 6] = [
             (
                 self.tolerance > 0.0 && self.tolerance < 1.0,
@@ -235,8 +235,8 @@ impl Options {
         ];
         checks
             .into_iter()
-            .filter(|(holds, ..)| !holds)
-            .map(|(_, member, expected, found)| OptionFault { member, expected, found })
+            .filter(|(is_valid, ..)| !is_valid)
+            .map(|(_, field, expected, found)| OptionError { field, expected, found })
             .collect()
     }
 }

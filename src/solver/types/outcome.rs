@@ -26,10 +26,10 @@ impl std::ops::Add for Work {
 impl std::ops::Mul<u64> for Work {
     type Output = Self;
 
-    fn mul(self, times: u64) -> Self {
+    fn mul(self, factor: u64) -> Self {
         Self {
-            nonzeros: self.nonzeros.saturating_mul(times),
-            flops: self.flops.saturating_mul(times),
+            nonzeros: self.nonzeros.saturating_mul(factor),
+            flops: self.flops.saturating_mul(factor),
         }
     }
 }
@@ -65,9 +65,9 @@ pub struct Preparation {
 pub struct Progress {
     /// Iterations done so far, over all methods of this engine.
     pub iteration: u64,
-    /// `‖b − A x‖₂` as tracked by the method. Only true when `residual_is_true`.
+    /// `‖b − A x‖₂` as tracked by the method. Only true when `is_true_residual`.
     pub residual_norm: f64,
-    pub residual_is_true: bool,
+    pub is_true_residual: bool,
     pub work: Work,
 }
 
@@ -126,7 +126,7 @@ pub enum StopReason {
     PrecisionLimit { residual_norm: f64, rounding_limit: f64 },
     /// The preconditioner cannot be set up for this matrix.
     #[error("{preconditioner} does not suit the matrix: {evidence}")]
-    Unsuited { preconditioner: PreconditionerName, evidence: String },
+    Unsuitable { preconditioner: PreconditionerName, evidence: String },
     #[error("{needed_bytes} bytes would be needed, more than max_memory_bytes = {limit_bytes}")]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },
     /// Numbers in memory are not those that were accepted, and there is no second copy.
@@ -138,7 +138,7 @@ pub enum StopReason {
 
 impl StopReason {
     /// Whether the reason lies in the numbers of the system, and not in a limit or in memory.
-    pub fn may_pass_with_a_change(&self) -> bool {
+    pub fn is_fixable_by_update(&self) -> bool {
         match self {
             Self::Breakdown { .. }
             | Self::Indefinite { .. }
@@ -148,8 +148,8 @@ impl StopReason {
             | Self::Inconsistent { .. }
             | Self::PrecisionLimit { .. }
             | Self::IterationLimit { .. }
-            | Self::Unsuited { preconditioner: PreconditionerName::Ilu, .. } => true,
-            Self::Unsuited { .. } | Self::OutOfMemoryBudget { .. } | Self::Corrupted { .. } => {
+            | Self::Unsuitable { preconditioner: PreconditionerName::Ilu, .. } => true,
+            Self::Unsuitable { .. } | Self::OutOfMemoryBudget { .. } | Self::Corrupted { .. } => {
                 false
             }
         }
@@ -158,27 +158,29 @@ impl StopReason {
 
 /// Why a method will not even start on a system. Says what would work instead.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum Refusal {
-    #[error("{method} divides by the diagonal, but row {row} has none (or a zero); try {instead}")]
-    ZeroDiagonal { method: String, row: usize, instead: MethodName },
+pub enum MethodError {
     #[error(
-        "cg needs a symmetric matrix, but entry ({row}, {col}) is {value} and entry ({col}, {row}) is {mirrored}; try {instead}"
+        "{method} divides by the diagonal, but row {row} has none (or a zero); try {alternative}"
     )]
-    NotSymmetric { row: usize, col: usize, value: f64, mirrored: f64, instead: MethodName },
+    ZeroDiagonal { method: String, row: usize, alternative: MethodName },
+    #[error(
+        "cg needs a symmetric matrix, but entry ({row}, {col}) is {value} and entry ({col}, {row}) is {mirrored}; try {alternative}"
+    )]
+    NotSymmetric { row: usize, col: usize, value: f64, mirrored: f64, alternative: MethodName },
     /// A negative or zero diagonal entry alone proves that `A` is not positive definite.
     #[error(
-        "cg needs a positive definite matrix, but diagonal entry {row} is {value}; try {instead}"
+        "cg needs a positive definite matrix, but diagonal entry {row} is {value}; try {alternative}"
     )]
-    NotPositiveDefinite { row: usize, value: f64, instead: MethodName },
+    NotPositiveDefinite { row: usize, value: f64, alternative: MethodName },
     /// A symmetric indefinite matrix whose splitting by the diagonal is known not to contract.
-    #[error("{method} is not for this class of matrix: {evidence}; try {instead}")]
-    WrongClass { method: MethodName, evidence: String, instead: MethodName },
+    #[error("{method} is not for this class of matrix: {evidence}; try {alternative}")]
+    UnsuitableMatrix { method: MethodName, evidence: String, alternative: MethodName },
     #[error("{method} takes no preconditioner `{preconditioner}`; leave it out")]
-    UselessPreconditioner { method: MethodName, preconditioner: PreconditionerName },
+    UnsupportedPreconditioner { method: MethodName, preconditioner: PreconditionerName },
     #[error("initial guess has {found} entries, the system has {expected} unknowns")]
     GuessLength { expected: usize, found: usize },
     #[error("initial guess entry {index} is {value}; entries must be finite")]
     GuessNotFinite { index: usize, value: f64 },
     #[error(transparent)]
-    Option(#[from] crate::types::options::OptionFault),
+    Option(#[from] crate::types::options::OptionError),
 }

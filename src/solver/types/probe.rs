@@ -2,12 +2,12 @@
 
 /// What a row shows.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Probed {
+pub struct RowProbe {
     pub row: usize,
     /// `bᵢ − aᵢ·x`, worked out now.
     pub residual: f64,
     /// `|bᵢ| + Σⱼ |aᵢⱼ xⱼ|`, in which the residual may have been rounded.
-    pub size: f64,
+    pub magnitude: f64,
     /// `|bᵢ|` and `‖aᵢ‖₁`, by which the row is judged.
     pub rhs: f64,
     pub norm: f64,
@@ -21,15 +21,19 @@ pub struct Probed {
 
 /// Looks at row `row` with right-hand side `rhs`, given its values, each with the entry of `x` that it
 /// meets.
-pub(crate) fn look_at(row: usize, rhs: f64, products: impl Iterator<Item = (f64, f64)>) -> Probed {
-    let (mut residual, mut size, mut norm, mut entries) = (rhs, rhs.abs(), 0.0, 0);
+pub(crate) fn probe_row(
+    row: usize,
+    rhs: f64,
+    products: impl Iterator<Item = (f64, f64)>,
+) -> RowProbe {
+    let (mut residual, mut magnitude, mut norm, mut entries) = (rhs, rhs.abs(), 0.0, 0);
     for (value, x) in products {
         let product = value * x;
         residual -= product;
-        size += product.abs();
+        magnitude += product.abs();
         norm += value.abs();
         entries += 1;
     }
     let rhs = rhs.abs();
-    Probed { row, residual, size, rhs, norm, entries, is_tracked: true, is_intact: true }
+    RowProbe { row, residual, magnitude, rhs, norm, entries, is_tracked: true, is_intact: true }
 }

@@ -8,7 +8,7 @@ use crate::types::outcome::Work;
 const NANOSECONDS_PER_ENTRY: u64 = 2;
 
 /// A longer lap is a jump of the caller's clock. The limit keeps sums of laps from overflowing.
-const LAP_MAX: Duration = Duration::from_secs(86_400);
+const MAX_LAP: Duration = Duration::from_secs(86_400);
 
 /// Measures or models how long each piece of work took.
 pub trait Timer {
@@ -46,6 +46,6 @@ impl Timer for StepTimer<'_> {
         self.total += work;
         let Some((now, last)) = &mut self.clock else { return modeled_time(work) };
         let previous = std::mem::replace(last, now());
-        last.saturating_sub(previous).min(LAP_MAX)
+        last.saturating_sub(previous).min(MAX_LAP)
     }
 }

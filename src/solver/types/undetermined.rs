@@ -3,10 +3,10 @@
 use std::fmt;
 
 /// Unknowns that are named in a sentence; of more the number is told.
-const NAMED_MAX: usize = 5;
+const MAX_NAMED_UNKNOWNS: usize = 5;
 
 /// Unknowns that are listed of a part.
-pub const LISTED_MAX: usize = 100;
+pub const MAX_LISTED_UNKNOWNS: usize = 100;
 
 /// A group of unknowns that a singular `A` does not determine: one direction of its null space.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,7 +48,7 @@ impl Undetermined {
     }
 
     /// Returns whether `unknown` may belong to this part. Always true if the list is truncated.
-    pub fn may_move(&self, unknown: usize) -> bool {
+    pub fn may_contain(&self, unknown: usize) -> bool {
         self.unknowns.binary_search(&(unknown as u32)).is_ok() || self.count > self.unknowns.len()
     }
 
@@ -71,35 +71,35 @@ impl Undetermined {
 
 impl fmt::Display for Undetermined {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.told(|unknown| format!("x[{unknown}]")))
+        f.write_str(&self.describe(|unknown| format!("x[{unknown}]")))
     }
 }
 
 impl Undetermined {
     /// Describes the part in one sentence, calling each unknown `name(index)`.
-    pub fn told(&self, name: impl Fn(u32) -> String) -> String {
+    pub fn describe(&self, name: impl Fn(u32) -> String) -> String {
         let Self { freedom, unknowns, count, row, col, excess } = self;
-        let named = unknowns.iter().take(NAMED_MAX).map(|unknown| name(*unknown));
-        let mut named = named.collect::<Vec<_>>().join(", ");
-        if let more @ 1.. = count.saturating_sub(NAMED_MAX) {
-            named += &format!(" and {more} more");
+        let names = unknowns.iter().take(MAX_NAMED_UNKNOWNS).map(|unknown| name(*unknown));
+        let mut names = names.collect::<Vec<_>>().join(", ");
+        if let more @ 1.. = count.saturating_sub(MAX_NAMED_UNKNOWNS) {
+            names += &format!(" and {more} more");
         }
         match (freedom, self.is_balanced()) {
             (Freedom::Constant, true) => {
-                format!("nothing holds {named}: any constant may be added to all of them")
+                format!("nothing holds {names}: any constant may be added to all of them")
             }
             // The row follows from those of this part alone.
             (Freedom::Constant, false) if row == col => {
                 format!(
-                    "nothing holds {named}, and their b is not in balance: it is off by {excess:.6e}"
+                    "nothing holds {names}, and their b is not in balance: it is off by {excess:.6e}"
                 )
             }
-            (Freedom::Arbitrary, true) => format!("no row names {named}: any value will do"),
+            (Freedom::Arbitrary, true) => format!("no row names {names}: any value will do"),
             (Freedom::Vector, true) => format!(
-                "row {row} follows from the others: multiples of one vector may be added to {named}"
+                "row {row} follows from the others: multiples of one vector may be added to {names}"
             ),
             (Freedom::Arbitrary, false) => format!(
-                "nothing holds {named}, and row {row} leaves {excess:.6e} of its b unexplained"
+                "nothing holds {names}, and row {row} leaves {excess:.6e} of its b unexplained"
             ),
             (Freedom::Constant | Freedom::Vector, false) => format!(
                 "row {row} follows from the others, which leave {excess:.6e} of its b unexplained"

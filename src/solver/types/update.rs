@@ -3,10 +3,10 @@
 use std::fmt;
 
 /// Faults listed for one delta; a delta with more is refused all the same.
-pub const FAULTS_MAX: usize = 64;
+pub const MAX_ERRORS: usize = 64;
 
 /// The largest magnitude of a value that a live system holds.
-pub const VALUE_MAX: f64 = 1e30;
+pub const MAX_VALUE: f64 = 1e30;
 
 /// How an edit changes a value. See [`Update::edit_rhs`].
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -22,8 +22,8 @@ pub enum Change {
 /// is equal to it when the edit's turn comes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Edit<Place> {
-    pub place: Place,
+pub struct Edit<Position> {
+    pub position: Position,
     pub change: Change,
     pub old_value: Option<f64>,
 }
@@ -31,7 +31,7 @@ pub struct Edit<Place> {
 /// An entry of `A`, stored or not. One that is not stored holds 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct EntryPlace {
+pub struct EntryIndex {
     pub row: usize,
     pub col: usize,
 }
@@ -39,7 +39,7 @@ pub struct EntryPlace {
 /// An entry of `b`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct RhsPlace {
+pub struct RhsIndex {
     pub row: usize,
 }
 
@@ -59,14 +59,14 @@ pub struct RhsPlace {
 #[derive(Debug, Clone, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Update {
-    rhs: Vec<Edit<RhsPlace>>,
-    entries: Vec<Edit<EntryPlace>>,
+    rhs: Vec<Edit<RhsIndex>>,
+    entries: Vec<Edit<EntryIndex>>,
 }
 
 /// The list of a delta that a fault is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub enum DeltaMember {
+pub enum UpdateField {
     Rhs,
     Entries,
 }
@@ -74,18 +74,18 @@ pub enum DeltaMember {
 /// One thing wrong with an arriving delta.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[error("{member}[{index}]: {fault}")]
-pub struct DeltaFault {
-    pub member: DeltaMember,
+#[error("{field}[{index}]: {error}")]
+pub struct UpdateError {
+    pub field: UpdateField,
     /// The edit's position in its member.
     pub index: usize,
-    pub fault: EditFault,
+    pub error: EditError,
 }
 
 /// Why an edit cannot be made.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub enum EditFault {
+pub enum EditError {
     #[error("row {row} lies outside the {order} rows")]
     RowOutOfRange { row: usize, order: usize },
     #[error("column {col} lies outside the {order} columns")]
@@ -95,18 +95,18 @@ pub enum EditFault {
     #[error("expected a finite old value, found {value}")]
     OldValueNotFinite { value: f64 },
     /// The sender edited a value that is not held any more, so it has missed a change.
-    #[error("the value held is {held}, the sender expected {expected}")]
-    Stale { held: f64, expected: f64 },
-    #[error("{held} + {added} is beyond the largest number")]
-    Overflow { held: f64, added: f64 },
+    #[error("the value held is {current}, the sender expected {expected}")]
+    Stale { current: f64, expected: f64 },
+    #[error("{current} + {added} is beyond the largest number")]
+    Overflow { current: f64, added: f64 },
     /// Nobody could open a session with such a value, so none could go on with it after a restart.
-    #[error("expected a magnitude of at most {VALUE_MAX:e}, found {value:e}")]
+    #[error("expected a magnitude of at most {MAX_VALUE:e}, found {value:e}")]
     TooLarge { value: f64 },
-    #[error("the matrix may hold {entries_max} entries, this would be one more")]
-    TooManyEntries { entries_max: usize },
+    #[error("the matrix may hold {max_entries} entries, this would be one more")]
+    TooManyEntries { max_entries: usize },
 }
 
-impl fmt::Display for DeltaMember {
+impl fmt::Display for UpdateField {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Rhs => "rhs",
@@ -163,21 +163,21 @@ impl Update {
     /// Appends an edit of `b[row]`. With `old_value` it is a compare-and-set: the update is rejected unless the entry
     /// has exactly that value.
     pub fn edit_rhs(&mut self, row: usize, change: Change, old_value: Option<f64>) {
-        self.rhs.push(Edit { place: RhsPlace { row }, change, old_value });
+        self.rhs.push(Edit { position: RhsIndex { row }, change, old_value });
     }
 
     /// Appends an edit of `A[row, col]`. `old_value` is as in [`edit_rhs`](Self::edit_rhs).
     pub fn edit_entry(&mut self, row: usize, col: usize, change: Change, old_value: Option<f64>) {
-        self.entries.push(Edit { place: EntryPlace { row, col }, change, old_value });
+        self.entries.push(Edit { position: EntryIndex { row, col }, change, old_value });
     }
 
     /// Edits of `b`, in their order.
-    pub fn rhs(&self) -> &[Edit<RhsPlace>] {
+    pub fn rhs(&self) -> &[Edit<RhsIndex>] {
         &self.rhs
     }
 
     /// Edits of `A`, in their order.
-    pub fn entries(&self) -> &[Edit<EntryPlace>] {
+    pub fn entries(&self) -> &[Edit<EntryIndex>] {
         &self.entries
     }
 
@@ -197,11 +197,11 @@ impl Update {
     /// one of the updates would be, except for an overflow in an intermediate sum.
     ///
     /// O(m log m) for m edits. The edits of the result are sorted by position.
-    pub fn merged(deltas: impl IntoIterator<Item = Self>) -> Self {
+    pub fn merged(updates: impl IntoIterator<Item = Self>) -> Self {
         let mut merged = Self::default();
-        for delta in deltas {
-            merged.rhs.extend(delta.rhs);
-            merged.entries.extend(delta.entries);
+        for update in updates {
+            merged.rhs.extend(update.rhs);
+            merged.entries.extend(update.entries);
         }
         merge_edits(&mut merged.rhs);
         merge_edits(&mut merged.entries);
@@ -215,58 +215,58 @@ impl Update {
 }
 
 impl Change {
-    fn number(self) -> f64 {
+    fn operand(self) -> f64 {
         match self {
             Self::Set(value) | Self::Add(value) => value,
         }
     }
 }
 
-impl<Place> Edit<Place> {
+impl<Position> Edit<Position> {
     /// What the edit makes of the value held.
     ///
     /// # Errors
     /// A number is not finite, the old value is stale, or the sum overflows.
-    pub fn outcome(&self, held: f64) -> Result<f64, EditFault> {
-        let value = self.change.number();
+    pub fn apply_to(&self, current: f64) -> Result<f64, EditError> {
+        let value = self.change.operand();
         if !value.is_finite() {
-            return Err(EditFault::NotFinite { value });
+            return Err(EditError::NotFinite { value });
         }
         if let Some(expected) = self.old_value {
             if !expected.is_finite() {
-                return Err(EditFault::OldValueNotFinite { value: expected });
+                return Err(EditError::OldValueNotFinite { value: expected });
             }
-            if expected != held {
-                return Err(EditFault::Stale { held, expected });
+            if expected != current {
+                return Err(EditError::Stale { current, expected });
             }
         }
         match self.change {
             Change::Set(value) => Ok(value),
-            Change::Add(added) if (held + added).is_finite() => Ok(held + added),
-            Change::Add(added) => Err(EditFault::Overflow { held, added }),
+            Change::Add(added) if (current + added).is_finite() => Ok(current + added),
+            Change::Add(added) => Err(EditError::Overflow { current, added }),
         }
     }
 
     /// What the edit leaves, where that follows from the edit alone.
-    fn known_outcome(&self) -> Option<f64> {
+    fn known_result(&self) -> Option<f64> {
         match (self.change, self.old_value) {
             (Change::Set(value), _) => Some(value),
-            (Change::Add(added), Some(held)) => Some(held + added),
+            (Change::Add(added), Some(current)) => Some(current + added),
             (Change::Add(_), None) => None,
         }
     }
 }
 
-impl<Place: PartialEq + Copy> Edit<Place> {
+impl<Position: PartialEq + Copy> Edit<Position> {
     /// One edit with the effect of `self` and then `later`, where there is one.
-    fn joined(&self, later: &Self) -> Option<Self> {
+    fn merged_with(&self, later: &Self) -> Option<Self> {
         let is_valid = |edit: &Self| {
-            edit.change.number().is_finite() && edit.old_value.is_none_or(f64::is_finite)
+            edit.change.operand().is_finite() && edit.old_value.is_none_or(f64::is_finite)
         };
-        if self.place != later.place || !is_valid(self) || !is_valid(later) {
+        if self.position != later.position || !is_valid(self) || !is_valid(later) {
             return None;
         }
-        if later.old_value.is_some() && later.old_value != self.known_outcome() {
+        if later.old_value.is_some() && later.old_value != self.known_result() {
             return None;
         }
         let change = match (self.change, later.change) {
@@ -275,79 +275,79 @@ impl<Place: PartialEq + Copy> Edit<Place> {
             (Change::Add(first), Change::Add(second)) => Change::Add(first + second),
         };
         // An addition that overflows by itself, or meets a value that is known, is left to fail.
-        let overflows = !change.number().is_finite()
-            || self.known_outcome().is_some_and(|left| !left.is_finite());
-        (!overflows).then_some(Self { place: self.place, change, old_value: self.old_value })
+        let overflows = !change.operand().is_finite()
+            || self.known_result().is_some_and(|result| !result.is_finite());
+        (!overflows).then_some(Self { position: self.position, change, old_value: self.old_value })
     }
 }
 
-fn merge_edits<Place: Ord + Copy>(edits: &mut Vec<Edit<Place>>) {
-    edits.sort_by_key(|edit| edit.place);
-    let mut kept = 0_usize;
-    for at in 0..edits.len() {
-        let edit = edits[at];
-        match kept.checked_sub(1).and_then(|last| Some((last, edits[last].joined(&edit)?))) {
-            Some((last, joined)) => edits[last] = joined,
+fn merge_edits<Position: Ord + Copy>(edits: &mut Vec<Edit<Position>>) {
+    edits.sort_by_key(|edit| edit.position);
+    let mut len = 0_usize;
+    for i in 0..edits.len() {
+        let edit = edits[i];
+        match len.checked_sub(1).and_then(|last| Some((last, edits[last].merged_with(&edit)?))) {
+            Some((last, merged)) => edits[last] = merged,
             None => {
-                edits[kept] = edit;
-                kept += 1;
+                edits[len] = edit;
+                len += 1;
             }
         }
     }
-    edits.truncate(kept);
+    edits.truncate(len);
 }
 
 /// What a list of edits comes to: each place once, ascending, with where it was found and the value
 /// it will hold.
-pub(crate) struct Planned<Place, Found> {
-    pub place: Place,
-    pub found: Found,
-    pub held: f64,
+pub(crate) struct PlannedEdit<Position, Slot> {
+    pub position: Position,
+    pub slot: Slot,
+    pub current: f64,
     pub value: f64,
 }
 
 /// Plays `edits` through without changing anything. `find` looks a place up that `check` lets pass.
-/// Faults are added to `faults`, each edit's first one, up to [`FAULTS_MAX`] in all.
-pub(crate) fn plan<Place: Ord + Copy, Found>(
-    member: DeltaMember,
-    edits: &[Edit<Place>],
-    check: impl Fn(Place) -> Result<(), EditFault>,
-    find: impl Fn(Place) -> (Found, f64),
-    faults: &mut Vec<DeltaFault>,
-) -> Vec<Planned<Place, Found>> {
+/// Faults are added to `faults`, each edit's first one, up to [`MAX_ERRORS`] in all.
+pub(crate) fn plan_edits<Position: Ord + Copy, Slot>(
+    field: UpdateField,
+    edits: &[Edit<Position>],
+    check: impl Fn(Position) -> Result<(), EditError>,
+    find: impl Fn(Position) -> (Slot, f64),
+    errors: &mut Vec<UpdateError>,
+) -> Vec<PlannedEdit<Position, Slot>> {
     let mut order: Vec<usize> = vec![];
-    if !edits.is_sorted_by_key(|edit| edit.place) {
+    if !edits.is_sorted_by_key(|edit| edit.position) {
         order.extend(0..edits.len());
-        order.sort_by_key(|&at| edits[at].place);
+        order.sort_by_key(|&i| edits[i].position);
     }
-    let mut planned: Vec<Planned<Place, Found>> = Vec::with_capacity(edits.len());
-    for turn in 0..edits.len() {
-        let index = order.get(turn).copied().unwrap_or(turn);
+    let mut planned: Vec<PlannedEdit<Position, Slot>> = Vec::with_capacity(edits.len());
+    for step in 0..edits.len() {
+        let index = order.get(step).copied().unwrap_or(step);
         let edit = &edits[index];
-        if planned.last().is_none_or(|last| last.place != edit.place) {
-            if let Err(fault) = check(edit.place) {
-                note(faults, DeltaFault { member, index, fault });
+        if planned.last().is_none_or(|last| last.position != edit.position) {
+            if let Err(error) = check(edit.position) {
+                push_error(errors, UpdateError { field, index, error });
                 continue;
             }
-            let (found, held) = find(edit.place);
-            planned.push(Planned { place: edit.place, found, held, value: held });
+            let (slot, current) = find(edit.position);
+            planned.push(PlannedEdit { position: edit.position, slot, current, value: current });
         }
         let last = planned.last_mut().expect("the edit's place was planned just now");
-        match edit.outcome(last.value) {
-            Ok(value) if value.abs() <= VALUE_MAX => last.value = value,
+        match edit.apply_to(last.value) {
+            Ok(value) if value.abs() <= MAX_VALUE => last.value = value,
             Ok(value) => {
-                let fault = EditFault::TooLarge { value };
-                note(faults, DeltaFault { member, index, fault });
+                let error = EditError::TooLarge { value };
+                push_error(errors, UpdateError { field, index, error });
             }
-            Err(fault) => note(faults, DeltaFault { member, index, fault }),
+            Err(error) => push_error(errors, UpdateError { field, index, error }),
         }
     }
     planned
 }
 
-pub(crate) fn note(faults: &mut Vec<DeltaFault>, fault: DeltaFault) {
-    if faults.len() < FAULTS_MAX {
-        faults.push(fault);
+pub(crate) fn push_error(errors: &mut Vec<UpdateError>, error: UpdateError) {
+    if errors.len() < MAX_ERRORS {
+        errors.push(error);
     }
 }
 
@@ -356,23 +356,23 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn edit(change: Change, old_value: Option<f64>) -> Edit<RhsPlace> {
-        Edit { place: RhsPlace { row: 3 }, change, old_value }
+    fn edit(change: Change, old_value: Option<f64>) -> Edit<RhsIndex> {
+        Edit { position: RhsIndex { row: 3 }, change, old_value }
     }
 
     fn check(edits: &[(Change, Option<f64>)], expected: &[(Change, Option<f64>)]) {
-        let one = |(change, old_value): &(Change, Option<f64>)| {
-            let mut delta = Update::default();
-            delta.edit_rhs(3, *change, *old_value);
-            delta
+        let to_update = |(change, old_value): &(Change, Option<f64>)| {
+            let mut update = Update::default();
+            update.edit_rhs(3, *change, *old_value);
+            update
         };
-        let merged = Update::merged(edits.iter().map(one));
+        let merged = Update::merged(edits.iter().map(to_update));
         let expected: Vec<_> = expected.iter().map(|(c, o)| edit(*c, *o)).collect();
         assert_eq!(merged.rhs(), expected);
     }
 
     #[test]
-    fn the_last_writer_wins_and_sums_add_up() {
+    fn merge_keeps_last_set_and_sums_adds() {
         use Change::{Add, Set};
         check(&[(Set(1.0), None), (Set(2.0), None)], &[(Set(2.0), None)]);
         check(&[(Add(1.0), None), (Add(2.0), None), (Add(4.0), None)], &[(Add(7.0), None)]);
@@ -381,18 +381,18 @@ mod tests {
     }
 
     #[test]
-    fn an_old_value_is_settled_where_it_is_known_and_kept_where_it_is_not() {
+    fn merge_resolves_old_value_only_when_known() {
         use Change::{Add, Set};
         check(&[(Set(1.0), None), (Set(2.0), Some(1.0))], &[(Set(2.0), None)]);
         check(&[(Add(1.0), Some(4.0)), (Set(2.0), Some(5.0))], &[(Set(2.0), Some(4.0))]);
         let unknown = [(Add(1.0), None), (Set(2.0), Some(5.0))];
         check(&unknown, &unknown);
-        let bound_to_fail = [(Set(1.0), None), (Set(2.0), Some(7.0))];
-        check(&bound_to_fail, &bound_to_fail);
+        let conflicting = [(Set(1.0), None), (Set(2.0), Some(7.0))];
+        check(&conflicting, &conflicting);
     }
 
     #[test]
-    fn numbers_that_are_not_finite_survive_a_merge_to_be_refused() {
+    fn merge_preserves_non_finite_edits() {
         use Change::{Add, Set};
         let infinite = [(Set(f64::INFINITY), None), (Set(1.0), None)];
         check(&infinite, &infinite);
@@ -403,63 +403,63 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_names_its_edit() {
+    fn errors_identify_their_edit() {
         let edits = [
             edit(Change::Set(f64::NAN), None),
             edit(Change::Set(2.0), Some(1.5)),
             edit(Change::Add(f64::MAX), None),
             edit(Change::Set(0.0), Some(f64::INFINITY)),
         ];
-        let mut faults = vec![];
-        let held = f64::MAX;
-        plan(DeltaMember::Rhs, &edits, |_| Ok(()), |_| ((), held), &mut faults);
-        let found: Vec<_> = faults.iter().map(ToString::to_string).collect();
-        assert_eq!(found.len(), 4);
-        assert_eq!(found[0], "rhs[0]: expected a finite value, found NaN");
-        assert_eq!(faults[1].fault, EditFault::Stale { held, expected: 1.5 });
-        assert_eq!(faults[2].fault, EditFault::Overflow { held, added: f64::MAX });
-        assert_eq!(faults[3].index, 3);
+        let mut errors = vec![];
+        let current = f64::MAX;
+        plan_edits(UpdateField::Rhs, &edits, |_| Ok(()), |_| ((), current), &mut errors);
+        let messages: Vec<_> = errors.iter().map(ToString::to_string).collect();
+        assert_eq!(messages.len(), 4);
+        assert_eq!(messages[0], "rhs[0]: expected a finite value, found NaN");
+        assert_eq!(errors[1].error, EditError::Stale { current, expected: 1.5 });
+        assert_eq!(errors[2].error, EditError::Overflow { current, added: f64::MAX });
+        assert_eq!(errors[3].index, 3);
     }
 
     fn changes() -> impl Strategy<Value = Vec<(usize, Change, Option<f64>)>> {
-        let number = || (-3i32..=3).prop_map(f64::from);
-        let change = prop_oneof![number().prop_map(Change::Set), number().prop_map(Change::Add)];
-        let old_value = prop_oneof![3 => Just(None), 1 => number().prop_map(Some)];
+        let operand = || (-3i32..=3).prop_map(f64::from);
+        let change = prop_oneof![operand().prop_map(Change::Set), operand().prop_map(Change::Add)];
+        let old_value = prop_oneof![3 => Just(None), 1 => operand().prop_map(Some)];
         proptest::collection::vec((0..3usize, change, old_value), 0..24)
     }
 
     /// Plays edits one after the other; `None` if one of them does not hold.
-    fn played(delta: &Update, mut held: [f64; 3]) -> Option<[f64; 3]> {
-        for edit in delta.rhs() {
-            held[edit.place.row] = edit.outcome(held[edit.place.row]).ok()?;
+    fn apply_in_order(update: &Update, mut current: [f64; 3]) -> Option<[f64; 3]> {
+        for edit in update.rhs() {
+            current[edit.position.row] = edit.apply_to(current[edit.position.row]).ok()?;
         }
-        Some(held)
+        Some(current)
     }
 
     proptest! {
         #[test]
-        fn a_merged_delta_does_what_its_parts_do_in_order(edits in changes(), start in -2i32..2) {
-            let mut whole = Update::default();
-            let mut step_by_step = Update::default();
+        fn merged_update_matches_sequential_updates(edits in changes(), start in -2i32..2) {
+            let mut combined = Update::default();
+            let mut incremental = Update::default();
             for (row, change, old_value) in edits {
-                whole.edit_rhs(row, change, old_value);
-                let mut one = Update::default();
-                one.edit_rhs(row, change, old_value);
-                step_by_step.merge(one);
+                combined.edit_rhs(row, change, old_value);
+                let mut single = Update::default();
+                single.edit_rhs(row, change, old_value);
+                incremental.merge(single);
             }
-            let held = [f64::from(start); 3];
-            let expected = played(&whole, held);
+            let current = [f64::from(start); 3];
+            let expected = apply_in_order(&combined, current);
             // Small integers: sums are exact in every order.
-            prop_assert_eq!(played(&Update::merged([whole.clone()]), held), expected);
-            prop_assert_eq!(played(&step_by_step, held), expected);
-            let mut faults = vec![];
-            let planned = plan(
-                DeltaMember::Rhs, whole.rhs(), |_| Ok(()), |place| ((), held[place.row]), &mut faults,
+            prop_assert_eq!(apply_in_order(&Update::merged([combined.clone()]), current), expected);
+            prop_assert_eq!(apply_in_order(&incremental, current), expected);
+            let mut errors = vec![];
+            let planned = plan_edits(
+                UpdateField::Rhs, combined.rhs(), |_| Ok(()), |position| ((), current[position.row]), &mut errors,
             );
-            prop_assert_eq!(faults.is_empty(), expected.is_some());
+            prop_assert_eq!(errors.is_empty(), expected.is_some());
             if let Some(expected) = expected {
-                for plan in planned {
-                    prop_assert_eq!(plan.value, expected[plan.place.row]);
+                for edit in planned {
+                    prop_assert_eq!(edit.value, expected[edit.position.row]);
                 }
             }
         }

@@ -13,11 +13,11 @@ use crate::http::process::Process;
 use crate::http::server::TestServer;
 
 /// Runs a script of `tests/browser` against the server and returns what it prints.
-pub fn browse(server: &TestServer, script: &str) -> Value {
-    run(script, &[&server.url("/")])
+pub fn run_in_browser(server: &TestServer, script: &str) -> Value {
+    run_script(script, &[&server.url("/")])
 }
 
-fn run(script: &str, arguments: &[&str]) -> Value {
+fn run_script(script: &str, arguments: &[&str]) -> Value {
     let output = Command::new("node")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .arg(format!("tests/browser/{script}"))
@@ -30,10 +30,10 @@ fn run(script: &str, arguments: &[&str]) -> Value {
 }
 
 #[test]
-fn an_event_source_follows_a_session_to_its_end_and_does_not_come_again() {
-    let seen = browse(&TestServer::start(), "event_source.mjs");
-    assert_eq!(seen["connections"], 1, "{seen}");
-    let events = seen["events"].as_array().unwrap();
+fn event_source_streams_a_session_to_its_end_without_reconnecting() {
+    let observed = run_in_browser(&TestServer::start(), "event_source.mjs");
+    assert_eq!(observed["connections"], 1, "{observed}");
+    let events = observed["events"].as_array().unwrap();
     let kinds: Vec<&str> = events.iter().map(|event| event["type"].as_str().unwrap()).collect();
     assert_eq!(kinds.first(), Some(&"session_opened"), "{kinds:?}");
     assert!(kinds.contains(&"iteration_update"), "{kinds:?}");
@@ -46,7 +46,7 @@ fn an_event_source_follows_a_session_to_its_end_and_does_not_come_again() {
 }
 
 #[test]
-fn pages_follow_a_session_through_a_restart_of_its_server() {
+fn browser_clients_resume_after_a_server_restart() {
     check_restart("http", &[], |address| address);
 }
 
@@ -54,66 +54,74 @@ fn pages_follow_a_session_through_a_restart_of_its_server() {
 pub fn check_restart(
     scheme: &str,
     arguments: &[&str],
-    through: impl FnOnce(SocketAddr) -> SocketAddr,
+    proxy: impl FnOnce(SocketAddr) -> SocketAddr,
 ) {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("sessions");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("sessions");
     let arguments = [arguments, &["--store", file.to_str().unwrap()]].concat();
     let mut server = Process::start(&arguments);
-    let subscriber_node = server.address;
-    let address = through(subscriber_node);
+    let server_address = server.address;
+    let address = proxy(server_address);
     let body = r#"{"matrix": [[4, 0, 0], [0, 4, 0], [0, 0, 4]], "vector": [4, 8, 8],
                    "options": {"live": true}}"#;
     let opened = post_json(address, "/api/v1/sessions", body).json();
     let session = opened["session_id"].as_str().unwrap();
     let costs = format!("/api/v1/sessions/{session}/costs");
-    let change = |update: &str| {
-        let answer = post_json(address, &costs, update).json();
-        assert_eq!(answer["status"], "accepted", "{answer}");
+    let send_update = |update: &str| {
+        let response = post_json(address, &costs, update).json();
+        assert_eq!(response["status"], "accepted", "{response}");
     };
     let mut node = Command::new("node")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .args(["tests/browser/restart.mjs", &format!("{scheme}://{subscriber_node}/"), session])
+        .args(["tests/browser/restart.mjs", &format!("{scheme}://{server_address}/"), session])
         .stdout(Stdio::piped())
         .spawn()
         .expect("node is installed: `.ci/run setup` sees to it");
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
-    change(r#"{"rhs_updates": [{"index": 1, "new_value": 20}]}"#);
+    send_update(r#"{"rhs_updates": [{"index": 1, "new_value": 20}]}"#);
     server.signal("-TERM");
     assert!(server.wait().unwrap().success());
-    let _server = Process::start_at(subscriber_node, &arguments);
-    change(r#"{"rhs_updates": [{"index": 0, "old_value": 4, "new_value": 12}]}"#);
-    let seen: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
+    let _server = Process::start_at(server_address, &arguments);
+    send_update(r#"{"rhs_updates": [{"index": 0, "old_value": 4, "new_value": 12}]}"#);
+    let observed: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
     assert!(node.wait().unwrap().success());
-    for who in ["source", "socket"] {
-        let seen = &seen[who];
-        let kinds: Vec<&str> =
-            seen["kinds"].as_array().unwrap().iter().map(|kind| kind.as_str().unwrap()).collect();
-        assert_eq!(seen["connections"], 2, "{who}: {seen}");
-        assert!(kinds.contains(&"end"), "{who}: {kinds:?}");
+    for transport in ["source", "socket"] {
+        let observed = &observed[transport];
+        let kinds: Vec<&str> = observed["kinds"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|kind| kind.as_str().unwrap())
+            .collect();
+        assert_eq!(observed["connections"], 2, "{transport}: {observed}");
+        assert!(kinds.contains(&"end"), "{transport}: {kinds:?}");
         // Of the first life nothing is missing.
-        let mut gaps = seen["gaps"].as_array().unwrap().iter();
-        assert!(gaps.all(|from| from.as_u64() > Some(10_000_000_000)), "{who}: {seen}");
-        let sequences: Vec<u64> =
-            seen["sequences"].as_array().unwrap().iter().map(|it| it.as_u64().unwrap()).collect();
-        assert!(sequences.is_sorted(), "{who}: {sequences:?}");
-        for (found, expected) in seen["x"].as_array().unwrap().iter().zip([3.0, 5.0, 2.0]) {
-            assert!((found.as_f64().unwrap() - expected).abs() < 1e-6, "{who}: {seen}");
+        let mut gaps = observed["gaps"].as_array().unwrap().iter();
+        assert!(gaps.all(|from| from.as_u64() > Some(10_000_000_000)), "{transport}: {observed}");
+        let sequences: Vec<u64> = observed["sequences"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it.as_u64().unwrap())
+            .collect();
+        assert!(sequences.is_sorted(), "{transport}: {sequences:?}");
+        for (found, expected) in observed["x"].as_array().unwrap().iter().zip([3.0, 5.0, 2.0]) {
+            assert!((found.as_f64().unwrap() - expected).abs() < 1e-6, "{transport}: {observed}");
         }
     }
 }
 
 #[test]
-fn a_stalled_stream_of_http_2_is_reset_and_the_others_go_on() {
-    let server = TestServer::with(|_, node| {
+fn stalled_http2_stream_is_reset_while_others_continue() {
+    let server = TestServer::with_config(|_, node| {
         node.stall_timeout = std::time::Duration::from_millis(500);
     });
-    let seen = browse(&server, "http2_stall.mjs");
-    assert_eq!(seen["reason"], "subscriber_disconnected", "{seen}");
-    assert!(seen["more"].as_u64() > Some(1_000_000), "the other stream went on: {seen}");
-    assert!(seen["code"].as_u64() > Some(0), "the stalled one was reset: {seen}");
-    assert_eq!(seen["connection_closed"], false, "{seen}");
+    let observed = run_in_browser(&server, "http2_stall.mjs");
+    assert_eq!(observed["reason"], "subscriber_disconnected", "{observed}");
+    assert!(observed["more"].as_u64() > Some(1_000_000), "the other stream went on: {observed}");
+    assert!(observed["code"].as_u64() > Some(0), "the stalled one was reset: {observed}");
+    assert_eq!(observed["connection_closed"], false, "{observed}");
 }
 
 /// A member that is a number.
@@ -122,40 +130,40 @@ fn number(value: &Value) -> f64 {
 }
 
 #[test]
-fn what_is_done_by_hand_on_the_start_page_changes_the_system_and_its_picture() {
-    let seen = browse(&TestServer::start(), "start_page.mjs");
-    assert_eq!(seen["errors"], json!([]));
-    assert_eq!(seen["foreign_requests"], json!([]), "the page works offline");
-    assert_eq!(seen["violations"], json!([]), "axe finds nothing");
+fn start_page_interactions_update_the_system_and_its_picture() {
+    let observed = run_in_browser(&TestServer::start(), "start_page.mjs");
+    assert_eq!(observed["errors"], json!([]));
+    assert_eq!(observed["foreign_requests"], json!([]), "the page works offline");
+    assert_eq!(observed["violations"], json!([]), "axe finds nothing");
     // The picture is the solution, to the bit.
-    for place in ["/opened", "/pulled/off", "/clicked/off", "/keyboard/off", "/touched/off"] {
-        assert_eq!(seen.pointer(place), Some(&json!(0)), "{place}: {seen}");
+    for pointer in ["/opened", "/pulled/off", "/clicked/off", "/keyboard/off", "/touched/off"] {
+        assert_eq!(observed.pointer(pointer), Some(&json!(0)), "{pointer}: {observed}");
     }
-    let pulled = &seen["pulled"];
+    let pulled = &observed["pulled"];
     assert!(number(&pulled["moved"]) > 0.05, "{pulled}");
     assert!(
         number(&pulled["from_pointer"]).abs() < 4.0,
         "the node is where it was pulled: {pulled}"
     );
     assert_eq!(pulled["pixel"], pulled["colour"], "and is drawn there");
-    let verdict = seen["verdict"].as_str().unwrap();
+    let verdict = observed["verdict"].as_str().unwrap();
     assert!(
         verdict.starts_with("Solved again after ") && verdict.ends_with("proven."),
         "{verdict}"
     );
     for language in ["curl", "python", "javascript"] {
-        let program = &seen["programs"][language];
-        let off = number(&program["moved"]) - number(&pulled["moved"]);
-        assert!(off.abs() < 1e-6, "{language} does what the hand did: {seen}");
+        let program = &observed["programs"][language];
+        let difference = number(&program["moved"]) - number(&pulled["moved"]);
+        assert!(difference.abs() < 1e-6, "{language} does what the hand did: {observed}");
         assert_eq!(program["printed_x"], true, "{language}");
     }
-    let clicked = &seen["clicked"];
+    let clicked = &observed["clicked"];
     assert!(number(&clicked["moved"]) > 1e-4, "{clicked}");
     assert!(number(&clicked["closed"][0]) < 0.0, "{clicked}");
     assert_eq!(clicked["open"], json!([0, 0]));
-    let keyboard = &seen["keyboard"];
+    let keyboard = &observed["keyboard"];
     assert!(number(&keyboard["moved"]) > 1e-3 && number(&keyboard["parted"]) > 1e-6, "{keyboard}");
-    let touched = &seen["touched"];
+    let touched = &observed["touched"];
     assert!(number(&touched["moved"]) > 0.05, "{touched}");
     assert_eq!(touched["scrolled"], 0, "a finger on a node does not move the page");
 }

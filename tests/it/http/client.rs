@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::http::contract::{self, Reading};
+use crate::http::contract::{self, BodyChecker};
 
 /// No answer of a healthy server takes longer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Larger bodies are as their smaller kin.
-const LARGE_BYTES: usize = 1 << 20;
+const MAX_CHECKED_BODY_BYTES: usize = 1 << 20;
 
 /// A response whose head has been read.
 pub struct Response {
@@ -21,7 +21,7 @@ pub struct Response {
     reader: BufReader<TcpStream>,
     framing: Framing,
     /// Holds the body against the description, until its end.
-    reading: Option<Reading>,
+    checker: Option<BodyChecker>,
 }
 
 enum Framing {
@@ -33,7 +33,7 @@ enum Framing {
 /// Sends a request and reads the head of its answer.
 pub fn request(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     let mut head = format!("{line} HTTP/1.1\r\nhost: {address}\r\n");
     for (name, value) in headers {
         head += &format!("{name}: {value}\r\n");
@@ -44,10 +44,10 @@ pub fn request(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: 
     socket.write_all((head + "\r\n").as_bytes()).unwrap();
     // A server may answer and close before it has read everything.
     let _ = socket.write_all(body);
-    let response = Response::of(line, socket);
+    let response = Response::read_from(line, socket);
     let is_json = headers.contains(&("content-type", "application/json"));
-    if response.status < 300 && is_json && body.len() < LARGE_BYTES {
-        contract::check_accepted(line, body);
+    if response.status < 300 && is_json && body.len() < MAX_CHECKED_BODY_BYTES {
+        contract::check_accepted_body(line, body);
     }
     response
 }
@@ -64,29 +64,29 @@ pub fn post_json(address: SocketAddr, path: &str, body: &str) -> Response {
 /// The answer of a server that may end at any moment; none where it is not all there.
 pub fn try_post_json(address: SocketAddr, path: &str, body: &str) -> Option<Value> {
     let mut socket = TcpStream::connect(address).ok()?;
-    socket.set_read_timeout(Some(PATIENCE)).ok()?;
+    socket.set_read_timeout(Some(READ_TIMEOUT)).ok()?;
     let head = format!(
         "POST {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\
          content-type: application/json\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
     socket.write_all((head + body).as_bytes()).ok()?;
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).ok()?;
-    let (_, body) = answer.split_once("\r\n\r\n")?;
+    let mut response = String::new();
+    socket.read_to_string(&mut response).ok()?;
+    let (_, body) = response.split_once("\r\n\r\n")?;
     serde_json::from_str(body).ok()
 }
 
 impl Response {
     /// Reads the head of the answer to a request, which is a method and an address, and holds all of it
     /// against the description.
-    pub fn of(request: &str, socket: TcpStream) -> Self {
+    pub fn read_from(request: &str, socket: TcpStream) -> Self {
         Self::read(request, BufReader::new(socket))
     }
 
     /// The answer to the request that was sent after this one's, on the same connection. Gives the whole body of
     /// this one, too.
-    pub fn and_next(mut self, request: &str) -> (Vec<u8>, Self) {
+    pub fn read_next(mut self, request: &str) -> (Vec<u8>, Self) {
         let mut body = vec![];
         self.read_to_end(&mut body).unwrap();
         (body, Self::read(request, self.reader))
@@ -94,10 +94,10 @@ impl Response {
 
     fn read(request: &str, reader: BufReader<TcpStream>) -> Self {
         let response = Self::read_head(reader);
-        let coding = response.header("content-encoding");
+        let encoding = response.header("content-encoding");
         let media_type = response.header("content-type");
-        let reading = contract::of_answer(request, response.status, media_type);
-        Self { reading: reading.filter(|_| coding.is_none()), ..response }
+        let checker = contract::check_response_head(request, response.status, media_type);
+        Self { checker: checker.filter(|_| encoding.is_none()), ..response }
     }
 
     fn read_head(mut reader: BufReader<TcpStream>) -> Self {
@@ -126,7 +126,7 @@ impl Response {
                 Framing::Chunked(0)
             }
         };
-        Self { status, headers, reader, framing, reading: None }
+        Self { status, headers, reader, framing, checker: None }
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -162,48 +162,48 @@ impl Response {
 
 impl Read for Response {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let taken = self.read_body(buffer)?;
-        if taken > 0 {
-            self.reading.iter_mut().for_each(|reading| reading.take(&buffer[..taken]));
+        let bytes_read = self.read_body(buffer)?;
+        if bytes_read > 0 {
+            self.checker.iter_mut().for_each(|checker| checker.feed(&buffer[..bytes_read]));
         } else if !buffer.is_empty() {
-            self.reading.take().into_iter().for_each(Reading::finish);
+            self.checker.take().into_iter().for_each(BodyChecker::finish);
         }
-        Ok(taken)
+        Ok(bytes_read)
     }
 }
 
 impl Response {
     fn read_body(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let left = match &mut self.framing {
-            Framing::Length(left) => left,
-            Framing::Chunked(left) => {
-                if *left == 0 {
+        let remaining = match &mut self.framing {
+            Framing::Length(remaining) => remaining,
+            Framing::Chunked(remaining) => {
+                if *remaining == 0 {
                     let mut line = String::new();
                     self.reader.read_line(&mut line)?;
-                    *left = usize::from_str_radix(line.trim_end(), 16)
+                    *remaining = usize::from_str_radix(line.trim_end(), 16)
                         .map_err(|_| std::io::Error::other(format!("no chunk size: `{line}`")))?;
-                    if *left == 0 {
+                    if *remaining == 0 {
                         self.reader.read_line(&mut line)?;
                         self.framing = Framing::Length(0);
                         return Ok(0);
                     }
                 }
-                left
+                remaining
             }
         };
-        let wanted = buffer.len().min(*left);
-        if wanted == 0 {
+        let limit = buffer.len().min(*remaining);
+        if limit == 0 {
             return Ok(0);
         }
-        let taken = self.reader.read(&mut buffer[..wanted])?;
-        if taken == 0 {
+        let bytes_read = self.reader.read(&mut buffer[..limit])?;
+        if bytes_read == 0 {
             return Err(std::io::Error::other("the body breaks off"));
         }
-        *left -= taken;
+        *remaining -= bytes_read;
         if let Framing::Chunked(0) = self.framing {
             let mut end = String::new();
             self.reader.read_line(&mut end)?;
         }
-        Ok(taken)
+        Ok(bytes_read)
     }
 }

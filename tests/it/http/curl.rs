@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::http::client::post_json;
 use crate::http::server::TestServer;
-use crate::http::streaming::MENDED;
+use crate::http::streaming::SPEC_EXAMPLE;
 use crate::http::systems::poisson;
 
 const GRID: &str = "scenarios/systems/ieee118";
@@ -28,16 +28,16 @@ fn frames(text: &str) -> Vec<Value> {
 }
 
 #[test]
-fn the_plans_command_streams_lines() {
+fn spec_example_command_streams_ndjson() {
     let server = TestServer::start();
     let url = server.url("/api/v1/solve-stream");
     let headers = ["-H", "Content-Type: application/json", "-H", "Authorization: Bearer token"];
-    let text = curl(&[&["-X", "POST", &url][..], &headers, &["-d", MENDED]].concat());
+    let text = curl(&[&["-X", "POST", &url][..], &headers, &["-d", SPEC_EXAMPLE]].concat());
     assert_eq!(frames(&text).last().unwrap()["reason"], "converged");
 }
 
 #[test]
-fn files_are_uploaded_as_a_form() {
+fn files_can_be_uploaded_as_a_multipart_form() {
     let server = TestServer::start();
     let url = server.url("/api/v1/solve-stream");
     let matrix = format!("matrix=@{GRID}.mtx");
@@ -51,12 +51,12 @@ fn files_are_uploaded_as_a_form() {
 }
 
 #[test]
-fn a_matrix_alone_is_solved_for_ones_with_a_warning() {
+fn missing_rhs_defaults_to_ones_with_a_warning() {
     let server = TestServer::start();
     let url = server.url("/api/v1/solve-stream?method=direct");
     let body = format!("@{GRID}.mtx");
-    let kind = "content-type: text/x-matrix-market";
-    let frames = frames(&curl(&["--data-binary", &body, "-H", kind, &url]));
+    let content_type = "content-type: text/x-matrix-market";
+    let frames = frames(&curl(&["--data-binary", &body, "-H", content_type, &url]));
     assert_eq!(frames[0]["method"], "direct");
     // The warning is about the missing right-hand side, so it points at no field.
     assert_eq!(frames[0]["warnings"][0]["pointer"], "");
@@ -64,7 +64,7 @@ fn a_matrix_alone_is_solved_for_ones_with_a_warning() {
 }
 
 #[test]
-fn forms_that_cannot_be_used_name_the_part() {
+fn invalid_multipart_forms_report_the_invalid_part() {
     let server = TestServer::start();
     let url = server.url("/api/v1/solve-stream");
     let cases: [(&[&str], &str, &str); 5] = [
@@ -79,37 +79,37 @@ fn forms_that_cannot_be_used_name_the_part() {
         ),
     ];
     for (parts, code, pointer) in cases {
-        let answer: Value = serde_json::from_str(&curl(&[parts, &[&url]].concat())).unwrap();
-        assert_eq!(answer["type"], format!("/problems/{code}"), "{answer}");
-        assert_eq!(answer["errors"][0]["pointer"], pointer, "{answer}");
+        let response: Value = serde_json::from_str(&curl(&[parts, &[&url]].concat())).unwrap();
+        assert_eq!(response["type"], format!("/problems/{code}"), "{response}");
+        assert_eq!(response["errors"][0]["pointer"], pointer, "{response}");
     }
 }
 
 #[test]
-fn a_rebound_name_is_refused_over_either_version_of_http() {
+fn dns_rebinding_is_rejected_over_http1_and_http2() {
     let server = TestServer::start();
     let resolve = format!("evil.example:{}:127.0.0.1", server.address.port());
     let url = format!("http://evil.example:{}/api/v1/status", server.address.port());
     for version in ["--http1.1", "--http2-prior-knowledge"] {
-        let answer = curl(&[version, "--resolve", &resolve, "-w", "\n%{http_code}", &url]);
-        let (document, status) = answer.rsplit_once('\n').unwrap();
-        assert_eq!(status, "421", "{version}: {answer}");
+        let response = curl(&[version, "--resolve", &resolve, "-w", "\n%{http_code}", &url]);
+        let (document, status) = response.rsplit_once('\n').unwrap();
+        assert_eq!(status, "421", "{version}: {response}");
         let document: Value = serde_json::from_str(document).unwrap();
         assert_eq!(document["type"], "/problems/host-not-allowed");
     }
 }
 
 #[test]
-fn http_2_without_tls_is_spoken_too() {
+fn cleartext_http2_is_supported() {
     let server = TestServer::start();
     let url = server.url("/api/v1/solve-stream");
-    let kind = "content-type: application/json";
-    let text = curl(&["--http2-prior-knowledge", "-H", kind, "-d", MENDED, &url]);
+    let content_type = "content-type: application/json";
+    let text = curl(&["--http2-prior-knowledge", "-H", content_type, "-d", SPEC_EXAMPLE, &url]);
     assert_eq!(frames(&text).last().unwrap()["reason"], "converged");
 }
 
 #[test]
-fn compressed_frames_are_readable_as_soon_as_they_are_sent() {
+fn compressed_frames_are_flushed_immediately() {
     let server = TestServer::start();
     let options = serde_json::json!({"live": true, "tolerance": 1e-9});
     let body = poisson(20, "hybrid", options);
@@ -134,13 +134,13 @@ fn compressed_frames_are_readable_as_soon_as_they_are_sent() {
 }
 
 #[test]
-fn a_compressed_stream_ends_as_its_coding_does() {
+fn compressed_stream_terminates_cleanly() {
     let server = TestServer::start();
     let url = server.url("/api/v1/solve-stream");
-    let plain = frames(&curl(&["-d", MENDED, "-H", "content-type: application/json", &url]));
-    let kind = "content-type: application/json";
-    let coded = curl(&["--compressed", "-d", MENDED, "-H", kind, &url]);
-    let coded = frames(&coded);
-    assert_eq!(coded.len(), plain.len());
-    assert_eq!(coded.last().unwrap()["reason"], "converged");
+    let plain = frames(&curl(&["-d", SPEC_EXAMPLE, "-H", "content-type: application/json", &url]));
+    let content_type = "content-type: application/json";
+    let compressed = curl(&["--compressed", "-d", SPEC_EXAMPLE, "-H", content_type, &url]);
+    let compressed = frames(&compressed);
+    assert_eq!(compressed.len(), plain.len());
+    assert_eq!(compressed.last().unwrap()["reason"], "converged");
 }

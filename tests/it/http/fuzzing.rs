@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::http::access::{Key, UNLIMITED, text_of};
+use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
 use crate::http::process::Process;
 
 mod heavy {
@@ -14,18 +14,18 @@ mod heavy {
 }
 
 #[test]
-fn a_fuzzer_with_a_key_finds_nothing_and_none_without_one_is_let_in() {
-    let folder = tempfile::tempdir().unwrap();
-    let access = folder.path().join("access.yaml");
-    let key = Key::new("fuzzer", "grid", "solve, change, metrics");
-    fs::write(&access, text_of(&[&key], UNLIMITED)).unwrap();
+fn fuzzing_with_an_api_key_finds_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let access = dir.path().join("access.yaml");
+    let key = ApiKey::new("fuzzer", "grid", "solve, change, metrics");
+    fs::write(&access, access_yaml(&[&key], UNLIMITED)).unwrap();
     // It tries everything without the key, too, and with wrong ones.
-    fuzz(&["--access", access.to_str().unwrap()], &key.key);
+    fuzz(&["--access", access.to_str().unwrap()], &key.secret);
 }
 
-fn fuzz(serving: &[&str], key: &str) {
-    let usual = ["--store", "none", "--max-session-duration", "2s"];
-    let server = Process::start(&[&usual, serving].concat());
+fn fuzz(server_args: &[&str], key: &str) {
+    let default_args = ["--store", "none", "--max-session-duration", "2s"];
+    let server = Process::start(&[&default_args, server_args].concat());
     let root = env!("CARGO_MANIFEST_DIR");
     let output = Command::new(format!("{root}/.tools/schemathesis/bin/schemathesis"))
         .current_dir(root)
@@ -34,6 +34,6 @@ fn fuzz(serving: &[&str], key: &str) {
         .env("WEIR_FUZZER_KEY", key)
         .output()
         .expect("schemathesis is installed: `.ci/run setup` sees to it");
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&output.stderr));
 }

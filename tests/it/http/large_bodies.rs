@@ -69,47 +69,52 @@ fn send_large(socket: &mut TcpStream) -> usize {
 /// It has solved once. What the first request sets up in server and client is no part of what a body costs.
 fn measured_server() -> TestServer {
     let _ = disable_transparent_huge_pages(true);
-    let server = TestServer::with(|http, _| http.threads = 1);
+    let server = TestServer::with_config(|http, _| http.threads = 1);
     assert!(post_json(server.address, "/api/v1/solve-stream", &dense_ones(2)).frames().count() > 0);
     server
 }
 
 #[test]
 #[allow(clippy::disallowed_methods, reason = "how long others wait is the claim")]
-fn fifty_megabytes_are_read_in_bounded_memory_while_others_are_served() {
+fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
     let server = measured_server();
     let address = server.address;
     assert_eq!(get(address, "/api/v1/health").status, 200);
     let before = peak_bytes(std::process::id());
     let done = AtomicBool::new(false);
-    let (sent, longest, asked) = std::thread::scope(|scope| {
-        let others = scope.spawn(|| {
-            let (mut longest, mut asked) = (Duration::ZERO, 0);
+    let (sent, max_latency, health_checks) = std::thread::scope(|scope| {
+        let poller = scope.spawn(|| {
+            let (mut max_latency, mut health_checks) = (Duration::ZERO, 0);
             while !done.load(Ordering::Relaxed) {
                 let start = Instant::now();
                 assert_eq!(get(address, "/api/v1/health").status, 200);
-                longest = longest.max(start.elapsed());
-                asked += 1;
+                max_latency = max_latency.max(start.elapsed());
+                health_checks += 1;
             }
-            (longest, asked)
+            (max_latency, health_checks)
         });
         let mut socket = TcpStream::connect(address).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         let sent = send_large(&mut socket);
-        let response = Response::of("POST /api/v1/solve-stream", socket);
+        let response = Response::read_from("POST /api/v1/solve-stream", socket);
         assert_eq!(response.status, 200);
         let frames: Vec<_> = response.frames().collect();
         assert_eq!(frames[0]["analysis"]["nonzeros"], 2 * ROWS - 1);
         assert_eq!(frames.last().unwrap()["reason"], "max_iterations");
         done.store(true, Ordering::Relaxed);
-        let (longest, asked) = others.join().unwrap();
-        (sent, longest, asked)
+        let (max_latency, health_checks) = poller.join().unwrap();
+        (sent, max_latency, health_checks)
     });
     assert!((50_000_000..=50 << 20).contains(&sent), "{sent}");
-    assert!(asked > 20 && longest < Duration::from_secs(1), "{asked} asked, {longest:?} longest");
-    let grown = peak_bytes(std::process::id()) - before;
-    eprintln!("{sent} bytes sent, {grown} bytes at the peak, {asked} others, longest {longest:?}");
-    assert!(grown < 3 * sent as u64, "{grown} bytes at the peak for a body of {sent}");
+    assert!(
+        health_checks > 20 && max_latency < Duration::from_secs(1),
+        "{health_checks} asked, {max_latency:?} longest"
+    );
+    let growth = peak_bytes(std::process::id()) - before;
+    eprintln!(
+        "{sent} bytes sent, {growth} bytes at the peak, {health_checks} others, longest {max_latency:?}"
+    );
+    assert!(growth < 3 * sent as u64, "{growth} bytes at the peak for a body of {sent}");
 }
 
 /// A dense matrix of ones with as few bytes of text as there can be.
@@ -123,33 +128,33 @@ fn dense_ones(rows: usize) -> String {
 }
 
 #[test]
-fn the_shortest_tokens_grow_by_no_more_than_stated() {
+fn densest_json_body_stays_within_the_memory_bound() {
     let server = measured_server();
     let body = dense_ones(2_000);
     let before = peak_bytes(std::process::id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], 4_000_000);
-    let (grown, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
-    eprintln!("{sent} bytes sent, {grown} bytes at the peak");
+    let (growth, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
+    eprintln!("{sent} bytes sent, {growth} bytes at the peak");
     // Two bytes of text become twelve in compressed rows while the text is there, seven times its size;
     // the analysis of a symmetric matrix adds nothing that grows with its entries. The size of the text is left for
     // everything else: 7.3 to 7.5 times in all were measured.
     // A front writes a record and a message for the owner, each five times the text. The allocator may keep both.
     let copies = if is_relayed() { 10 * sent } else { 0 };
-    assert!(grown < 8 * sent + copies, "{grown} bytes at the peak for a body of {sent}");
+    assert!(growth < 8 * sent + copies, "{growth} bytes at the peak for a body of {sent}");
 }
 
 #[test]
-fn zeros_of_dense_rows_take_no_memory() {
+fn zeros_in_dense_rows_use_no_memory() {
     let server = measured_server();
     let rows = 2_000;
     let zeros = vec!["0"; rows];
-    let unit = |at: usize| {
+    let unit_row = |index: usize| {
         let mut row = zeros.clone();
-        row[at] = "1";
+        row[index] = "1";
         format!("[{}]", row.join(","))
     };
-    let matrix: Vec<String> = (0..rows).map(unit).collect();
+    let matrix: Vec<String> = (0..rows).map(unit_row).collect();
     let body = format!(
         r#"{{"matrix": [{}], "vector": [{}], "method": "jacobi"}}"#,
         matrix.join(","),
@@ -158,8 +163,8 @@ fn zeros_of_dense_rows_take_no_memory() {
     let before = peak_bytes(std::process::id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], rows);
-    let (grown, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
-    eprintln!("{sent} bytes sent, {grown} bytes at the peak");
+    let (growth, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
+    eprintln!("{sent} bytes sent, {growth} bytes at the peak");
     // Entries would be seven times the text.
-    assert!(grown < 4 * sent, "{grown} bytes at the peak for a body of {sent}");
+    assert!(growth < 4 * sent, "{growth} bytes at the peak for a body of {sent}");
 }

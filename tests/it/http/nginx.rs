@@ -16,37 +16,38 @@ use crate::http::websocket::client::Socket;
 pub struct Nginx {
     pub address: SocketAddr,
     _process: Process,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Nginx {
-    pub fn before(server: SocketAddr) -> Self {
+    pub fn start(upstream: SocketAddr) -> Self {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let guide = include_str!("../../../src/http/openapi/guide/share-a-server.md");
-        let of_guide = guide.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next());
-        let settings = include_str!("nginx.conf")
-            .replace("GUIDE", of_guide.unwrap())
+        let guide_config =
+            guide.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next());
+        let config = include_str!("nginx.conf")
+            .replace("GUIDE", guide_config.unwrap())
             .replace("listen 8080", &format!("listen {address}"))
-            .replace("127.0.0.1:3000", &server.to_string());
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("nginx.conf"), settings).unwrap();
+            .replace("127.0.0.1:3000", &upstream.to_string());
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("nginx.conf"), config).unwrap();
         let mut child = Command::new("/usr/sbin/nginx")
             .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
-            .arg(folder.path())
+            .arg(dir.path())
             .spawn()
             .expect("nginx is installed: `.ci/run setup` sees to it");
         while TcpStream::connect(address).is_err() {
-            let ended = child.try_wait().unwrap();
-            assert!(ended.is_none(), "nginx has ended: {ended:?}");
+            let exit_status = child.try_wait().unwrap();
+            assert!(exit_status.is_none(), "nginx has ended: {exit_status:?}");
         }
-        Self { address, _process: Process::of(child), _folder: folder }
+        Self { address, _process: Process::from_child(child), _dir: dir }
     }
 }
 
 #[test]
-fn a_session_is_changed_and_followed_through_nginx() {
+fn updates_and_streams_work_through_nginx() {
     let server = TestServer::start();
-    let nginx = Nginx::before(server.address);
+    let nginx = Nginx::start(server.address);
     let body = poisson(6, "hybrid", json!({ "live": true }));
     let opened = post_json(nginx.address, "/api/v1/sessions", &body).json();
     let session = opened["session_id"].as_str().unwrap();
@@ -54,7 +55,7 @@ fn a_session_is_changed_and_followed_through_nginx() {
     assert!(frames.any(|frame| frame["type"] == "solution"));
     let mut socket = Socket::open(nginx.address);
     let updates = json!([{ "index": 0, "new_value": 3 }]);
-    let change = json!({ "type": "cost_update", "session_id": session, "rhs_updates": updates });
-    assert_eq!(socket.ask(&change)["status"], "accepted");
+    let update = json!({ "type": "cost_update", "session_id": session, "rhs_updates": updates });
+    assert_eq!(socket.request(&update)["status"], "accepted");
     assert!(frames.any(|frame| frame["settled_version"] == 1));
 }

@@ -1,19 +1,19 @@
 //! The server's description of itself: the OpenAPI document, its examples and its page.
 
 use serde_json::{Value, json};
-use weir::http::router::DOCUMENT;
+use weir::http::router::OPENAPI_DOCUMENT;
 use weir::protocol::problem::ProblemKind;
 
-use crate::http::browser::browse;
+use crate::http::browser::run_in_browser;
 use crate::http::client::{get, post_json, request};
 use crate::http::server::TestServer;
 
 #[test]
-fn the_description_is_served_and_its_schemas_are_sound() {
+fn openapi_document_is_served_with_valid_schemas() {
     let server = TestServer::start();
     let served = get(server.address, "/api/v1/openapi.json").json();
     // This server lets everybody do everything, and its description asks for no key.
-    let mut expected = DOCUMENT.clone();
+    let mut expected = OPENAPI_DOCUMENT.clone();
     for methods in expected["paths"].as_object_mut().unwrap().values_mut() {
         for operation in methods.as_object_mut().unwrap().values_mut() {
             operation.as_object_mut().unwrap().remove("security");
@@ -26,25 +26,25 @@ fn the_description_is_served_and_its_schemas_are_sound() {
 }
 
 #[test]
-fn its_examples_work() {
+fn openapi_examples_are_accepted() {
     let server = TestServer::start();
     let live = r#"{"matrix": [[4, -1, 0], [-1, 4, -1], [0, -1, 4]], "vector": [1, 2, 3],
                    "options": {"live": true}}"#;
     let live = post_json(server.address, "/api/v1/sessions", live).json();
     let session = live["session_id"].as_str().unwrap();
     let mut tried = 0;
-    for (path, methods) in DOCUMENT["paths"].as_object().unwrap() {
-        let forms = methods["post"]["requestBody"]["content"].as_object();
-        for (media_type, form) in forms.into_iter().flatten() {
-            let Some(example) = example_of(form) else { continue };
+    for (path, methods) in OPENAPI_DOCUMENT["paths"].as_object().unwrap() {
+        let content = methods["post"]["requestBody"]["content"].as_object();
+        for (media_type, media) in content.into_iter().flatten() {
+            let Some(example) = find_example(media) else { continue };
             let path = match path.as_str() {
                 "/api/v1/swarm/costs" => format!("{path}?session_id={session}"),
                 _ => path.replace("{id}", session),
             };
-            let (media_type, body) = body_of(media_type, &example, session);
+            let (media_type, body) = encode_example(media_type, &example, session);
             let headers = [("content-type", media_type)];
-            let answer = request(server.address, &format!("POST {path}"), &headers, &body);
-            let (status, text) = (answer.status, answer.text());
+            let response = request(server.address, &format!("POST {path}"), &headers, &body);
+            let (status, text) = (response.status, response.text());
             assert!([200, 201].contains(&status), "{path}, {media_type}: {status} {text}");
             assert!(!text.contains(r#""rejected""#) || text.contains(r#""rejected":0"#), "{text}");
             tried += 1;
@@ -54,14 +54,14 @@ fn its_examples_work() {
 }
 
 /// The example of a form, or the first of its schema.
-fn example_of(form: &Value) -> Option<Value> {
-    let name = form["schema"]["$ref"].as_str().and_then(|place| place.rsplit('/').next());
-    let schema = name.map(|name| &DOCUMENT["components"]["schemas"][name]);
-    form.get("example").or_else(|| schema?.get("examples")?.get(0)).cloned()
+fn find_example(media: &Value) -> Option<Value> {
+    let name = media["schema"]["$ref"].as_str().and_then(|reference| reference.rsplit('/').next());
+    let schema = name.map(|name| &OPENAPI_DOCUMENT["components"]["schemas"][name]);
+    media.get("example").or_else(|| schema?.get("examples")?.get(0)).cloned()
 }
 
 /// An example as it is sent, for the session that there is.
-fn body_of(media_type: &str, example: &Value, session: &str) -> (&'static str, Vec<u8>) {
+fn encode_example(media_type: &str, example: &Value, session: &str) -> (&'static str, Vec<u8>) {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     match media_type {
         "multipart/form-data" => {
@@ -85,16 +85,16 @@ fn body_of(media_type: &str, example: &Value, session: &str) -> (&'static str, V
 }
 
 #[test]
-fn people_read_it_and_try_it_out_without_anything_from_elsewhere() {
+fn api_docs_page_is_complete_and_works_offline() {
     let server = TestServer::start();
-    let page = browse(&server, "docs_page.mjs");
+    let page = run_in_browser(&server, "docs_page.mjs");
     assert_eq!(page["errors"], json!([]));
     assert_eq!(page["violations"], json!([]), "everybody can read it, on a phone and in the dark");
     assert_eq!(page["foreign_requests"], json!([]), "the page works offline");
-    let operations = DOCUMENT["paths"].as_object().unwrap().values();
+    let operations = OPENAPI_DOCUMENT["paths"].as_object().unwrap().values();
     let operations: usize = operations.map(|methods| methods.as_object().unwrap().len()).sum();
     assert_eq!(page["operations"], operations);
-    let schemas = &DOCUMENT["components"]["schemas"];
+    let schemas = &OPENAPI_DOCUMENT["components"]["schemas"];
     assert_eq!(page["options"], schemas["Options"]["properties"].as_object().unwrap().len());
     assert_eq!(page["frames"], schemas["Frame"]["oneOf"].as_array().unwrap().len());
     assert_eq!(page["problems"], ProblemKind::ALL.len());

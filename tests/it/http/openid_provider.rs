@@ -66,7 +66,7 @@ pub enum Signature {
 
 /// How the provider changes its keys.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct KeyChange {
+pub struct KeyRotation {
     /// Whether the old ones stay published.
     pub keeps_old: bool,
     /// Whether published keys have an `alg`. They have one until the first change.
@@ -75,7 +75,7 @@ pub struct KeyChange {
 
 /// How often the provider was asked.
 #[derive(Debug, PartialEq, Deserialize)]
-pub struct Counts {
+pub struct RequestCounts {
     pub discovery: u32,
     /// For its key set.
     pub jwks: u32,
@@ -110,58 +110,58 @@ impl OpenIdProvider {
             .expect("node is installed: `.ci/run setup` sees to it");
         let stdin = child.stdin.take().unwrap();
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
-        let process = Process::of(child);
-        let issuer = read_answer(&mut stdout);
+        let process = Process::from_child(child);
+        let issuer = read_reply(&mut stdout);
         Self { issuer, commands: Mutex::new((stdin, stdout)), _process: process }
     }
 
     /// The address for introspection.
-    pub fn introspection(&self) -> String {
+    pub fn introspection_url(&self) -> String {
         format!("{}/token/introspection", self.issuer)
     }
 
     /// A token from the token endpoint.
     pub fn token(&self, request: &TokenRequest<'_>) -> String {
-        self.ask("token", request)
+        self.call("token", request)
     }
 
     /// A token that the provider has not given out. Without more it is for `weir`, begins now and lasts ten minutes.
     /// `header` and `claims` add to that; null takes something out. `iat`, `nbf` and `exp` are seconds from now.
     pub fn forge(&self, signature: Signature, header: &Value, claims: &Value) -> String {
-        self.ask("forge", json!({ "signature": signature, "header": header, "claims": claims }))
+        self.call("forge", json!({ "signature": signature, "header": header, "claims": claims }))
     }
 
     /// Revokes an opaque token. Signed ones cannot be revoked.
     pub fn revoke(&self, token: &str) {
-        self.ask("revoke", token)
+        self.call("revoke", token)
     }
 
     /// New tokens are signed by new keys from now on.
-    pub fn change_keys(&self, change: KeyChange) {
-        self.ask("change_keys", change)
+    pub fn rotate_keys(&self, rotation: KeyRotation) {
+        self.call("change_keys", rotation)
     }
 
-    pub fn counts(&self) -> Counts {
-        self.ask("counts", ())
+    pub fn request_counts(&self) -> RequestCounts {
+        self.call("counts", ())
     }
 
-    /// From now on requests that are counted get no answer until [`Self::release`].
-    pub fn hold(&self) {
-        self.ask("hold", ())
+    /// From now on requests that are counted get no answer until [`Self::release_responses`].
+    pub fn hold_responses(&self) {
+        self.call("hold", ())
     }
 
-    pub fn release(&self) {
-        self.ask("release", ())
+    pub fn release_responses(&self) {
+        self.call("release", ())
     }
 
-    fn ask<Answer: DeserializeOwned>(&self, command: &str, argument: impl Serialize) -> Answer {
+    fn call<Reply: DeserializeOwned>(&self, command: &str, argument: impl Serialize) -> Reply {
         let (stdin, stdout) = &mut *self.commands.lock().unwrap();
         writeln!(stdin, "{}", json!([command, argument])).unwrap();
-        read_answer(stdout)
+        read_reply(stdout)
     }
 }
 
-fn read_answer<Answer: DeserializeOwned>(stdout: &mut impl BufRead) -> Answer {
+fn read_reply<Reply: DeserializeOwned>(stdout: &mut impl BufRead) -> Reply {
     let mut line = String::new();
     stdout.read_line(&mut line).unwrap();
     serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"))

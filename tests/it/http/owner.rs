@@ -11,7 +11,7 @@ use serde_json::Value;
 use weir::ids::PublicKey;
 use weir::runtime::config::NodeConfig;
 use weir::runtime::storage::Storage;
-use weir::runtime::storage::redis::{Member, RedisStorage};
+use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
 
 use crate::http::process::Process;
 use crate::storage::Redis;
@@ -25,13 +25,13 @@ pub fn is_relayed() -> bool {
 }
 
 /// An acknowledgement as a server without a store gives it. The owner has a store, so it must name a durability.
-pub fn without_durability(mut answer: Value) -> Value {
+pub fn without_durability(mut ack: Value) -> Value {
     if is_relayed() {
-        assert!(matches!(answer["durability"].as_str(), Some("pending" | "durable")), "{answer}");
-        let members = answer.as_object_mut().unwrap();
-        members.retain(|name, _| name != "durability" && name != "durable_within_ms");
+        assert!(matches!(ack["durability"].as_str(), Some("pending" | "durable")), "{ack}");
+        let fields = ack.as_object_mut().unwrap();
+        fields.retain(|name, _| name != "durability" && name != "durable_within_ms");
     }
-    answer
+    ack
 }
 
 /// The node behind a front, and their Redis. Dropping it drains it, and checks that it ends well.
@@ -46,25 +46,26 @@ impl Owner {
         let redis = Redis::with_settings(vec!["--appendfsync".into(), "no".into()]);
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         command.args(["serve", "--port", "0", "--store", &redis.address()]).args(arguments);
-        Self { process: Process::listening(&mut command), redis }
+        Self { process: Process::spawn_and_await_listening(&mut command), redis }
     }
 
     /// One with these settings.
-    pub fn with(node: &NodeConfig) -> Self {
-        let NodeConfig { stall_timeout, session_duration_max, history_bytes_max, .. } = *node;
-        let usual = NodeConfig::for_cores(2);
-        let passed = NodeConfig { stall_timeout, session_duration_max, history_bytes_max, ..usual };
-        assert_eq!(*node, passed, "each setting that a test changes needs its flag here");
+    pub fn with_config(node: &NodeConfig) -> Self {
+        let NodeConfig { stall_timeout, max_session_duration, max_history_bytes, .. } = *node;
+        let defaults = NodeConfig::for_cores(2);
+        let forwarded =
+            NodeConfig { stall_timeout, max_session_duration, max_history_bytes, ..defaults };
+        assert_eq!(*node, forwarded, "each setting that a test changes needs its flag here");
         Self::start(&[
             &format!("--workers={}", node.workers),
             &format!("--stall-timeout={}ms", stall_timeout.as_millis()),
-            &format!("--max-session-duration={}ms", session_duration_max.as_millis()),
-            &format!("--history-size={history_bytes_max}B"),
+            &format!("--max-session-duration={}ms", max_session_duration.as_millis()),
+            &format!("--history-size={max_history_bytes}B"),
         ])
     }
 
     /// The `--store` of a front.
-    pub fn store(&self) -> String {
+    pub fn store_url(&self) -> String {
         self.redis.address()
     }
 
@@ -75,9 +76,11 @@ impl Owner {
         is_encrypted: bool,
         key: PublicKey,
     ) -> Box<dyn Storage> {
-        let member =
-            Member { address, is_encrypted, host: "front".into(), run: 1, lease: LEASE, key };
-        Box::new(RedisStorage::open(&self.store(), Duration::from_secs(3_600), member).unwrap())
+        let identity =
+            NodeIdentity { address, is_encrypted, host: "front".into(), run: 1, lease: LEASE, key };
+        Box::new(
+            RedisStorage::open(&self.store_url(), Duration::from_secs(3_600), identity).unwrap(),
+        )
     }
 }
 

@@ -14,9 +14,9 @@ fn open(server: &TestServer, body: &str) -> String {
 }
 
 fn picture(server: &TestServer, session: &str) -> Value {
-    let answer = get(server.address, &format!("{session}/picture"));
-    assert_eq!(answer.status, 200);
-    answer.json()
+    let response = get(server.address, &format!("{session}/picture"));
+    assert_eq!(response.status, 200);
+    response.json()
 }
 
 /// Five nodes in a ring, each bound to the ground.
@@ -24,7 +24,7 @@ const RING: &str = r#"{"matrix": [[3, -1, 0, 0, -1], [-1, 3, -1, 0, 0], [0, -1, 
     [-1, 0, 0, -1, 3]], "vector": [1, 0, 0, 0, 0], "options": {"live": true}}"#;
 
 #[test]
-fn the_picture_of_a_network_says_what_joins_its_nodes_and_follows_changes() {
+fn graph_picture_lists_edges_and_reflects_updates() {
     let server = TestServer::start();
     let session = open(&server, RING);
     let before = picture(&server, &session);
@@ -44,7 +44,7 @@ fn the_picture_of_a_network_says_what_joins_its_nodes_and_follows_changes() {
 }
 
 #[test]
-fn large_systems_are_shown_in_part_and_ended_ones_as_long_as_they_can_be_read() {
+fn large_grid_is_downsampled_and_available_after_the_session_ends() {
     let server = TestServer::start();
     let plate = picture(&server, &open(&server, &poisson(150, "direct", json!({}))));
     assert_eq!((&plate["kind"], &plate["grid_shape"]), (&json!("grid"), &json!([150, 150, 1])));
@@ -53,18 +53,18 @@ fn large_systems_are_shown_in_part_and_ended_ones_as_long_as_they_can_be_read() 
 }
 
 #[test]
-fn what_has_no_shape_is_a_profile() {
+fn unstructured_system_is_drawn_as_a_profile() {
     let server = TestServer::start();
     let system = gallery::diagonally_dominant(1_000, 5_000, 1).unwrap();
     let random =
         picture(&server, &open(&server, &request_for(&system, "hybrid", json!({"live": true}))));
     assert_eq!((&random["kind"], &random["positions"]), (&json!("profile"), &json!([])));
-    let nobody = "/api/v1/sessions/00000000-0000-4000-8000-000000000000/picture";
-    assert_eq!(get(server.address, nobody).status, 404);
+    let unknown_path = "/api/v1/sessions/00000000-0000-4000-8000-000000000000/picture";
+    assert_eq!(get(server.address, unknown_path).status, 404);
 }
 
 #[test]
-fn examples_are_the_files_of_the_repository() {
+fn examples_match_the_repository_files() {
     let server = TestServer::start();
     let file = get(server.address, "/examples/ieee118_b.mtx").text();
     assert_eq!(file, include_str!("../../../scenarios/systems/ieee118_b.mtx"));

@@ -35,22 +35,22 @@ impl Process {
     }
 
     /// One that logs everything to a reader that has gone.
-    pub fn start_unread(arguments: &[&str]) -> Self {
+    pub fn start_with_closed_stderr(arguments: &[&str]) -> Self {
         let mut process = Self::spawn("127.0.0.1:0".parse().unwrap(), arguments, Some("trace"));
         drop(process.stderr());
         process
     }
 
     /// One by a shell that has done this before.
-    pub fn start_after(prepared: &str, arguments: &[&str]) -> Self {
+    pub fn start_with_shell_prelude(prelude: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new("sh");
         let server = env!("CARGO_BIN_EXE_weir");
-        command.args(["-c", &format!("{prepared}; exec \"$0\" \"$@\""), server]);
+        command.args(["-c", &format!("{prelude}; exec \"$0\" \"$@\""), server]);
         Self::run(command, "127.0.0.1:0".parse().unwrap(), arguments, None)
     }
 
     /// Another program of weir, which is to be ended as one.
-    pub fn of(child: Child) -> Self {
+    pub fn from_child(child: Child) -> Self {
         Self { child, address: ([0, 0, 0, 0], 0).into(), origin: String::new(), owner: None }
     }
 
@@ -73,26 +73,26 @@ impl Process {
             "--bind",
             &address.to_string(),
         ]);
-        let (store, others) = take_flag("--store", arguments);
+        let (store, other_args) = take_flag("--store", arguments);
         match store {
-            None | Some("none") if is_relayed() => Self::front(command, &others),
-            _ => Self::listening(command.args(arguments)),
+            None | Some("none") if is_relayed() => Self::start_relay(command, &other_args),
+            _ => Self::spawn_and_await_listening(command.args(arguments)),
         }
     }
 
     /// Both nodes get the arguments, but only the owner records.
-    fn front(mut command: Command, arguments: &[&str]) -> Self {
+    fn start_relay(mut command: Command, arguments: &[&str]) -> Self {
         let owner = Owner::start(arguments);
         command.args(take_flag("--record", arguments).1);
-        command.args(["--store", &owner.store(), "--max-sessions", "0"]);
+        command.args(["--store", &owner.store_url(), "--max-sessions", "0"]);
         command.envs(arguments.contains(&"--access").then_some(("WEIR_KEY", OPERATOR_KEY)));
-        let mut front = Self::listening(&mut command);
-        front.owner = Some(Box::new(owner));
-        front
+        let mut start_relay = Self::spawn_and_await_listening(&mut command);
+        start_relay.owner = Some(Box::new(owner));
+        start_relay
     }
 
     /// Checks that a front has opened no session. It has to be asked before it ends.
-    fn check_front(&self) {
+    fn check_relay(&self) {
         if self.owner.is_some() && !std::thread::panicking() {
             let url = format!("{}/api/v1/health", self.origin);
             let health = curl(&["--insecure", "--oauth2-bearer", OPERATOR_KEY, &url]);
@@ -102,7 +102,7 @@ impl Process {
     }
 
     /// Runs a command that starts a server, and waits until that listens.
-    pub fn listening(command: &mut Command) -> Self {
+    pub fn spawn_and_await_listening(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
@@ -114,7 +114,7 @@ impl Process {
 
     /// Sends a signal, such as `-TERM`.
     pub fn signal(&self, name: &str) {
-        self.check_front();
+        self.check_relay();
         let id = self.child.id().to_string();
         let status = Command::new("kill").args([name, &id]).status().unwrap();
         assert!(status.success());
@@ -122,7 +122,7 @@ impl Process {
 
     /// Ends it at once, wherever it is.
     pub fn kill(&mut self) {
-        self.check_front();
+        self.check_relay();
         self.child.kill().unwrap();
         self.wait().unwrap();
     }
@@ -131,11 +131,11 @@ impl Process {
     pub fn wait(&mut self) -> std::io::Result<ExitStatus> {
         let status = self.child.wait();
         self.owner = None;
-        let mut said = String::new();
+        let mut stderr_text = String::new();
         if let Some(mut stderr) = self.child.stderr.take() {
-            let _ = stderr.read_to_string(&mut said);
+            let _ = stderr.read_to_string(&mut stderr_text);
         }
-        assert!(std::thread::panicking() || !said.contains("panicked at"), "{said}");
+        assert!(std::thread::panicking() || !stderr_text.contains("panicked at"), "{stderr_text}");
         status
     }
 
@@ -148,7 +148,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         // A failed check must not leave the process running.
-        let checked = catch_unwind(AssertUnwindSafe(|| self.check_front()));
+        let checked = catch_unwind(AssertUnwindSafe(|| self.check_relay()));
         let _ = self.child.kill();
         let _ = self.wait();
         checked.unwrap_or_else(|panic| resume_unwind(panic));
@@ -158,14 +158,16 @@ impl Drop for Process {
 /// The value of a flag, and the arguments without the two.
 fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a str>) {
     match arguments.iter().position(|argument| *argument == flag) {
-        Some(at) => (Some(arguments[at + 1]), [&arguments[..at], &arguments[at + 2..]].concat()),
+        Some(index) => {
+            (Some(arguments[index + 1]), [&arguments[..index], &arguments[index + 2..]].concat())
+        }
         None => (None, arguments.to_vec()),
     }
 }
 
 /// The most memory that a process has held. Each test is a process of its own.
-pub fn peak_bytes(process: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+pub fn peak_bytes(pid: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
     1_024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
 }

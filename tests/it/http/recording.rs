@@ -16,30 +16,30 @@ fn report(arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 /// What the page shows.
-fn shown(page: &Path) -> Value {
+fn report_data(page: &Path) -> Value {
     let text = std::fs::read_to_string(page).unwrap();
-    let world = text.split("const world = ").nth(1).unwrap().split(";\n").next().unwrap();
-    serde_json::from_str(world).unwrap()
+    let data = text.split("const report = ").nth(1).unwrap().split(";\n").next().unwrap();
+    serde_json::from_str(data).unwrap()
 }
 
 #[test]
-fn what_a_server_did_can_be_looked_at() {
-    let folder = tempfile::tempdir().unwrap();
-    let (file, page) = (folder.path().join("today.ndjson"), folder.path().join("today.html"));
+fn server_recording_renders_as_a_report() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, page) = (dir.path().join("today.ndjson"), dir.path().join("today.html"));
     let path = file.to_str().unwrap();
     let mut server = Process::start(&["--record", path, "--store", "none"]);
-    let opening = json!({
+    let body = json!({
         "matrix": [[4, -1, 0], [-1, 4, -1], [0, -1, 4]],
         "vector": [1, 2, 3],
         "options": { "live": true },
     });
-    let opened = post_json(server.address, "/api/v1/sessions", &opening.to_string());
+    let opened = post_json(server.address, "/api/v1/sessions", &body.to_string());
     let opened: Value = serde_json::from_str(&opened.text()).unwrap();
     let session = opened["session_id"].as_str().unwrap().to_owned();
     for _ in 0..5 {
-        let change = json!({ "delta_costs": { "indices": [1], "values": [0.5] } });
+        let update = json!({ "delta_costs": { "indices": [1], "values": [0.5] } });
         let costs = format!("/api/v1/sessions/{session}/costs");
-        assert_eq!(post_json(server.address, &costs, &change.to_string()).status, 200);
+        assert_eq!(post_json(server.address, &costs, &update.to_string()).status, 200);
     }
     let status = get(server.address, &format!("/api/v1/sessions/{session}")).json();
     assert_eq!(status["system_version"], 5, "{status}");
@@ -49,41 +49,41 @@ fn what_a_server_did_can_be_looked_at() {
     let (code, text) = report(&[path]);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("1 session in") && text.contains("cost propagation"), "{text}");
-    let world = shown(&page);
+    let data = report_data(&page);
     let name = &session[..8];
-    let states = world["told"]["curves"][name].as_array().unwrap();
+    let states = data["data"]["curves"][name].as_array().unwrap();
     assert_eq!(states.last().unwrap()["solved"], 5, "{states:?}");
-    let kinds = world["told"]["spans"].as_array().unwrap().iter().map(|span| &span["kind"]);
+    let kinds = data["data"]["spans"].as_array().unwrap().iter().map(|span| &span["kind"]);
     assert!(
-        kinds.clone().any(|kind| kind == "life") && kinds.clone().any(|kind| kind == "quantum")
+        kinds.clone().any(|kind| kind == "session") && kinds.clone().any(|kind| kind == "quantum")
     );
-    let waits = &world["told"]["latencies"][0];
-    assert_eq!((&waits["operation"], &waits["count"]), (&json!("cost propagation"), &json!(5)));
+    let latency = &data["data"]["latencies"][0];
+    assert_eq!((&latency["operation"], &latency["count"]), (&json!("cost propagation"), &json!(5)));
     assert!(
-        waits["percentiles"][3][1].as_f64().unwrap() > 0.0,
-        "a change takes some time: {waits}"
+        latency["percentiles"][3][1].as_f64().unwrap() > 0.0,
+        "a change takes some time: {latency}"
     );
 }
 
 #[test]
-fn what_is_no_recording_is_refused_with_its_line() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("other.ndjson");
+fn invalid_recording_is_rejected_with_its_line_number() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("other.ndjson");
     let path = file.to_str().unwrap();
-    let begun = r#"{"at_ns":0,"type":"recording_started","weir":"0.1.0","wall":"today"}"#;
-    for (text, fault) in [
+    let header = r#"{"at_ns":0,"type":"recording_started","weir":"0.1.0","wall":"today"}"#;
+    for (text, expected) in [
         ("", "nothing was recorded"),
         ("{\"a\":1}\n", ":1: no line of a recording"),
-        (&format!("{begun}\nnonsense\n"), ":2: no line of a recording"),
+        (&format!("{header}\nnonsense\n"), ":2: no line of a recording"),
         ("{\"at_ns\":0,\"type\":\"recording_full\"}\n", ":1: no recording begins like this"),
     ] {
         std::fs::write(&file, text).unwrap();
-        let (code, told) = report(&[path]);
-        assert_eq!(code, Some(2), "{told}");
-        assert!(told.contains(fault), "{told}");
+        let (code, output) = report(&[path]);
+        assert_eq!(code, Some(2), "{output}");
+        assert!(output.contains(expected), "{output}");
     }
     // The last line of a server that is still at it may not be whole.
-    std::fs::write(&file, format!("{begun}\n{{\"at_ns\":")).unwrap();
+    std::fs::write(&file, format!("{header}\n{{\"at_ns\":")).unwrap();
     assert_eq!(report(&[path]).0, Some(0));
     assert_eq!(report(&[path, "-o", path]).0, Some(2), "it does not write over the recording");
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use weir::protocol::keys::SigningKey;
 
-use crate::http::access::{Guarded, Key, UNLIMITED, code_of};
+use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::http::client::{get, post_json, request};
 use crate::http::process::Process;
 use crate::http::server::TestServer;
@@ -41,13 +41,13 @@ impl Session {
     }
 
     #[track_caller]
-    pub fn accepts(&self, body: &Value) {
-        let answer = self.send(body);
-        assert_eq!(answer["status"], "accepted", "{answer}");
+    pub fn assert_accepted(&self, body: &Value) {
+        let response = self.send(body);
+        assert_eq!(response["status"], "accepted", "{response}");
     }
 
     #[track_caller]
-    pub fn holds(&self, first_cost: f64) {
+    pub fn assert_first_cost(&self, first_cost: f64) {
         let state = get(self.server, &format!("{}/solution?settled=1", self.path())).json();
         assert!((state["x"][0].as_f64().unwrap() - first_cost).abs() < 1e-6, "{state}");
     }
@@ -55,7 +55,7 @@ impl Session {
 
 /// The secret key is 32 times this byte.
 fn agent(name: &str, secret: u8) -> Value {
-    json!({"node_id": name, "public_key": SigningKey::from_secret([secret; 32]).public()})
+    json!({"node_id": name, "public_key": SigningKey::from_secret([secret; 32]).verifying_key()})
 }
 
 pub fn join(server: SocketAddr, name: &str, secret: u8) -> Value {
@@ -71,19 +71,19 @@ pub fn withdrawal(name: &str) -> Value {
     json!({"type": "cost_report", "node_id": name, "withdraw": true})
 }
 
-fn with(mut body: Value, member: &str, value: impl Into<Value>) -> Value {
-    body[member] = value.into();
+fn with_field(mut body: Value, field: &str, value: impl Into<Value>) -> Value {
+    body[field] = value.into();
     body
 }
 
 /// The status and code of a problem, and the member at fault.
-pub fn fault(problem: &Value) -> String {
-    let member = problem["errors"][0]["pointer"].as_str().unwrap_or_default();
-    format!("{} {} {member}", problem["status"], code_of(problem))
+pub fn problem_summary(problem: &Value) -> String {
+    let pointer = problem["errors"][0]["pointer"].as_str().unwrap_or_default();
+    format!("{} {} {pointer}", problem["status"], problem_code(problem))
 }
 
 #[test]
-fn the_last_report_of_each_agent_is_merged_as_the_session_says() {
+fn latest_reports_are_merged_by_the_session_aggregation() {
     let server = TestServer::start();
     for (aggregation, merged) in [
         (None, 11.5),
@@ -103,51 +103,52 @@ fn the_last_report_of_each_agent_is_merged_as_the_session_says() {
         ];
         for (agent, value, confidence) in reports {
             join(server.address, &agent.to_string(), agent);
-            session.accepts(&with(
+            session.assert_accepted(&with_field(
                 report(&agent.to_string(), 1, value),
                 "computation_confidence",
                 confidence,
             ));
         }
-        session.holds(merged);
+        session.assert_first_cost(merged);
     }
 }
 
 #[test]
-fn a_report_goes_wherever_an_update_goes() {
+fn reports_are_accepted_in_arrays_ndjson_and_websockets() {
     let server = TestServer::start();
     let session = Session::open(server.address, Some("sum"));
     let [in_array, in_line, in_socket] = [1, 2, 4].map(|agent| {
         join(server.address, &agent.to_string(), agent);
-        with(
+        with_field(
             report(&agent.to_string(), 1_758_310_011_605, agent.into()),
             "session_id",
             session.id.clone(),
         )
     });
     let update = json!({"rhs_updates": [{"index": 0, "new_value": 100}]});
-    let again = with(in_array.clone(), "timestamp", "2025-09-19T19:26:51.605Z");
-    let answer = session.send(&json!([update, in_array, update, report("nobody", 1, 8.0), again]));
-    assert_eq!([&answer["accepted"], &answer["duplicates"]], [2, 1], "{answer}");
+    let duplicate = with_field(in_array.clone(), "timestamp", "2025-09-19T19:26:51.605Z");
+    let response =
+        session.send(&json!([update, in_array, update, report("nobody", 1, 8.0), duplicate]));
+    assert_eq!([&response["accepted"], &response["duplicates"]], [2, 1], "{response}");
     assert_eq!(
-        fault(&answer["results"][2]["problem"]),
+        problem_summary(&response["results"][2]["problem"]),
         "409 reported-costs /2/rhs_updates/0/index"
     );
-    assert_eq!(fault(&answer["results"][3]["problem"]), "403 unknown-agent /3/node_id");
+    assert_eq!(problem_summary(&response["results"][3]["problem"]), "403 unknown-agent /3/node_id");
     let (lines, line) = ([("content-type", "application/x-ndjson")], format!("{in_line}\n"));
     request(server.address, "POST /api/v1/swarm/costs", &lines, line.as_bytes()).text();
-    assert_eq!(Socket::open(server.address).ask(&in_socket)["status"], "accepted");
-    session.holds(7.0);
+    assert_eq!(Socket::open(server.address).request(&in_socket)["status"], "accepted");
+    session.assert_first_cost(7.0);
 }
 
 #[test]
-fn a_bad_report_is_refused_by_member_and_changes_nothing() {
+fn invalid_report_is_rejected_by_field_and_changes_nothing() {
     let server = TestServer::start();
     let session = Session::open(server.address, None);
     join(server.address, "a", 1);
-    session.accepts(&report("a", 5, 3.0));
+    session.assert_accepted(&report("a", 5, 3.0));
     let costs = |row: u32, value: Value| json!({"indices": [0, row], "values": [9, value]});
-    for (member, value, problem, within) in [
+    for (field, value, problem, subpath) in [
         ("node_id", json!("b"), "403 unknown-agent", ""),
         ("node_id", Value::Null, "422 invalid-request", ""),
         ("type", json!("cost_update"), "422 invalid-request", ""),
@@ -165,47 +166,53 @@ fn a_bad_report_is_refused_by_member_and_changes_nothing() {
         ("signature", json!("ab"), "422 invalid-request", ""),
         ("signature", json!("ab".repeat(64)), "403 invalid-signature", ""),
     ] {
-        let answer = session.send(&with(report("a", 9, 9.0), member, value));
-        assert_eq!(fault(&answer), format!("{problem} /{member}{within}"));
+        let response = session.send(&with_field(report("a", 9, 9.0), field, value));
+        assert_eq!(problem_summary(&response), format!("{problem} /{field}{subpath}"));
     }
     join(server.address, "b", 2);
     assert_eq!(session.send(&report("b", 1, 5.0))["system_version"], 2);
-    session.holds(4.0);
+    session.assert_first_cost(4.0);
 }
 
 #[test]
-fn agents_that_withdraw_free_their_places_and_entries() {
+fn withdrawal_frees_the_agent_slot_and_its_entries() {
     let server = TestServer::start();
     let session = Session::open(server.address, Some("sum"));
     let names = Vec::from_iter((0..=64).map(|agent| format!("meter-{agent}")));
     (0..).zip(&names).for_each(|(secret, name)| drop(join(server.address, name, secret)));
     session.send(&names[..64].iter().map(|name| report(name, 1, 1.0)).collect());
-    assert_eq!(fault(&session.send(&report("meter-64", 1, 5.0))), "409 too-many-agents /node_id");
-    session.holds(64.0);
+    assert_eq!(
+        problem_summary(&session.send(&report("meter-64", 1, 5.0))),
+        "409 too-many-agents /node_id"
+    );
+    session.assert_first_cost(64.0);
     session.send(&names[1..64].iter().map(|name| withdrawal(name)).collect());
-    session.accepts(&report("meter-64", 1, 5.0));
+    session.assert_accepted(&report("meter-64", 1, 5.0));
     let update = json!({"delta_costs": {"indices": [1, 0], "values": [1, 2]}});
     let problem = session.send(&update);
-    assert_eq!(fault(&problem), "409 reported-costs /delta_costs/indices/1");
+    assert_eq!(problem_summary(&problem), "409 reported-costs /delta_costs/indices/1");
     assert_eq!(problem["errors"][0]["found"], "entry 0, reported by `meter-0`, `meter-64`");
     session.send(&json!([withdrawal("meter-0"), withdrawal("meter-64"), update]));
-    session.holds(7.0);
+    session.assert_first_cost(7.0);
 }
 
 #[test]
-fn a_name_has_one_key_and_a_key_has_one_voice() {
+fn agent_names_and_keys_map_one_to_one() {
     let server = TestServer::start();
     let session = Session::open(server.address, Some("sum"));
     let send = |body: Value| post_json(server.address, "/api/v1/swarm/join", &body.to_string());
-    assert_eq!(send(with(with(agent("a/é", 1), "roles", ["reporter"]), "capacity", 8)).status, 200);
-    assert_eq!(send(agent("a/é", 1)).status, 200);
-    assert_eq!(fault(&join(server.address, "a/é", 2)), "409 agent-conflict /node_id");
-    assert_eq!(fault(&join(server.address, "b", 1)), "409 agent-conflict /public_key");
     assert_eq!(
-        fault(&send(with(agent("b", 2), "public_key", "00".repeat(32))).json()),
+        send(with_field(with_field(agent("a/é", 1), "roles", ["reporter"]), "capacity", 8)).status,
+        200
+    );
+    assert_eq!(send(agent("a/é", 1)).status, 200);
+    assert_eq!(problem_summary(&join(server.address, "a/é", 2)), "409 agent-conflict /node_id");
+    assert_eq!(problem_summary(&join(server.address, "b", 1)), "409 agent-conflict /public_key");
+    assert_eq!(
+        problem_summary(&send(with_field(agent("b", 2), "public_key", "00".repeat(32))).json()),
         "422 invalid-request /public_key"
     );
-    session.accepts(&report("a/é", 1, 3.0));
+    session.assert_accepted(&report("a/é", 1, 3.0));
     assert_eq!(
         request(server.address, "DELETE /api/v1/swarm/agents/a%2F%C3%A9", &[], b"").status,
         204
@@ -215,24 +222,27 @@ fn a_name_has_one_key_and_a_key_has_one_voice() {
         get(server.address, "/api/v1/swarm/agents").json()["agents"],
         json!([agent("b", 1)])
     );
-    assert_eq!(fault(&session.send(&report("b", 1, 4.0))), "409 agent-conflict /node_id");
-    assert_eq!(fault(&session.send(&report("a/é", 2, 4.0))), "403 unknown-agent /node_id");
-    session.accepts(&withdrawal("a/é"));
-    session.accepts(&report("b", 1, 4.0));
-    session.holds(4.0);
+    assert_eq!(problem_summary(&session.send(&report("b", 1, 4.0))), "409 agent-conflict /node_id");
+    assert_eq!(
+        problem_summary(&session.send(&report("a/é", 2, 4.0))),
+        "403 unknown-agent /node_id"
+    );
+    session.assert_accepted(&withdrawal("a/é"));
+    session.assert_accepted(&report("b", 1, 4.0));
+    session.assert_first_cost(4.0);
 }
 
 #[test]
-fn the_agents_of_one_tenant_are_strangers_to_another() {
-    let [grid, heat] = ["grid", "heat"].map(|tenant| Key::new("anna", tenant, "solve, change"));
-    let guarded = Guarded::start(&[&grid, &heat], UNLIMITED);
+fn agents_are_isolated_by_tenant() {
+    let [grid, heat] = ["grid", "heat"].map(|tenant| ApiKey::new("anna", tenant, "solve, change"));
+    let guarded = AuthServer::start(&[&grid, &heat], UNLIMITED);
     let costs = format!("POST /api/v1/sessions/{}/costs", guarded.open(&grid));
-    let ask = |line, key: &Key, body: Value| {
-        guarded.ask(line, Some(&key.header()), &body.to_string()).status
+    let post_as = |line, key: &ApiKey, body: Value| {
+        guarded.request(line, Some(&key.header()), &body.to_string()).status
     };
     for (key, secret, status) in [(&heat, 1, 403), (&grid, 2, 200)] {
-        assert_eq!(ask("POST /api/v1/swarm/join", key, agent("a", secret)), 200);
-        assert_eq!(ask(&costs, &grid, report("a", 1, 1.0)), status);
+        assert_eq!(post_as("POST /api/v1/swarm/join", key, agent("a", secret)), 200);
+        assert_eq!(post_as(&costs, &grid, report("a", 1, 1.0)), status);
     }
 }
 
@@ -243,67 +253,72 @@ fn signed(session: &Session, report: Value, secret: u8) -> Value {
     let script = format!(
         "{sign}import json, sys\nprint(json.dumps(sign(json.loads(sys.argv[1]), 32 * '{secret:02x}')))"
     );
-    let report = with(report, "session_id", session.id.clone()).to_string();
+    let report = with_field(report, "session_id", session.id.clone()).to_string();
     let python = concat!(env!("CARGO_MANIFEST_DIR"), "/.tools/python/bin/python");
     let output = Command::new(python).args(["-c", &script, &report]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-fn write_list(folder: &Path, agents: Value) -> String {
-    let file = folder.join("agents.json");
+fn write_agent_list(dir: &Path, agents: Value) -> String {
+    let file = dir.join("agents.json");
     std::fs::write(&file, json!({"agents": agents}).to_string()).unwrap();
     file.to_str().unwrap().to_owned()
 }
 
 #[test]
-fn with_a_list_no_report_can_be_forged_altered_or_replayed() {
-    let folder = tempfile::tempdir().unwrap();
-    let list = write_list(folder.path(), json!([agent("é", 1), agent("b", 2)]));
+fn agent_list_prevents_forged_altered_and_replayed_reports() {
+    let dir = tempfile::tempdir().unwrap();
+    let list = write_agent_list(dir.path(), json!([agent("é", 1), agent("b", 2)]));
     let server = Process::start(&["--store", "none", "--agents", &list]);
     let [session, other] = [(); 2].map(|()| Session::open(server.address, None));
     assert_eq!(join(server.address, "b", 2)["signature_required"], true);
-    assert_eq!(fault(&join(server.address, "c", 3)), "403 agent-list-read-only /node_id");
+    assert_eq!(problem_summary(&join(server.address, "c", 3)), "403 agent-list-read-only /node_id");
     assert_eq!(request(server.address, "DELETE /api/v1/swarm/agents/b", &[], b"").status, 403);
     assert_eq!(
-        fault(&session.send(&signed(&session, report("c", 1, 9.0), 3))),
+        problem_summary(&session.send(&signed(&session, report("c", 1, 9.0), 3))),
         "403 unknown-agent /node_id"
     );
     let costs = |indices: [u32; 2], last: f64| json!({"indices": indices, "values": [0.1, last]});
-    let first = signed(&session, with(report("é", 7, 0.0), "local_costs", costs([1, 0], 3.0)), 1);
-    session.accepts(&first);
+    let first =
+        signed(&session, with_field(report("é", 7, 0.0), "local_costs", costs([1, 0], 3.0)), 1);
+    session.assert_accepted(&first);
     for forged in [
         withdrawal("é"),
         signed(&session, report("é", 8, 9.0), 2),
-        with(signed(&other, report("é", 8, 9.0), 1), "session_id", Value::Null),
-        with(first.clone(), "node_id", "b"),
-        with(first.clone(), "timestamp", 8),
-        with(first.clone(), "withdraw", true),
-        with(first.clone(), "computation_confidence", 0.5),
-        with(first.clone(), "local_costs", costs([0, 1], 3.0)),
-        with(first.clone(), "local_costs", costs([1, 0], 9.0)),
+        with_field(signed(&other, report("é", 8, 9.0), 1), "session_id", Value::Null),
+        with_field(first.clone(), "node_id", "b"),
+        with_field(first.clone(), "timestamp", 8),
+        with_field(first.clone(), "withdraw", true),
+        with_field(first.clone(), "computation_confidence", 0.5),
+        with_field(first.clone(), "local_costs", costs([0, 1], 3.0)),
+        with_field(first.clone(), "local_costs", costs([1, 0], 9.0)),
     ] {
-        assert_eq!(fault(&session.send(&forged)), "403 invalid-signature /signature", "{forged}");
+        assert_eq!(
+            problem_summary(&session.send(&forged)),
+            "403 invalid-signature /signature",
+            "{forged}"
+        );
     }
     assert_eq!(session.send(&first)["status"], "duplicate");
     assert_eq!(
-        fault(&session.send(&signed(&session, report("é", 7, 9.0), 1))),
+        problem_summary(&session.send(&signed(&session, report("é", 7, 9.0), 1))),
         "409 update-too-old /timestamp"
     );
-    session.accepts(&signed(&session, with(withdrawal("é"), "timestamp", 7.5), 1));
-    assert_eq!(fault(&session.send(&first)), "409 update-too-old /timestamp");
-    session.holds(3.0);
+    session.assert_accepted(&signed(&session, with_field(withdrawal("é"), "timestamp", 7.5), 1));
+    assert_eq!(problem_summary(&session.send(&first)), "409 update-too-old /timestamp");
+    session.assert_first_cost(3.0);
 }
 
 #[test]
-fn a_bad_list_refuses_the_start() {
-    let folder = tempfile::tempdir().unwrap();
-    for (agents, told) in [
+fn invalid_agent_list_fails_startup() {
+    let dir = tempfile::tempdir().unwrap();
+    for (agents, expected) in [
         (json!([]), "at least one agent"),
         (json!([agent("a", 1), agent("b", 1)]), "/agents/1/public_key"),
         (json!([agent("a", 1), agent("a", 2)]), "/agents/1/node_id"),
         (json!([agent("a", 1), agent("a", 1)]), "each agent once"),
-        (json!([with(agent("a", 1), "public_key", "abc")]), "found 3 digits"),
+        (json!([with_field(agent("a", 1), "public_key", "abc")]), "found 3 digits"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         command.args([
@@ -313,10 +328,10 @@ fn a_bad_list_refuses_the_start() {
             "--parent",
             "0",
             "--agents",
-            &write_list(folder.path(), agents),
+            &write_agent_list(dir.path(), agents),
         ]);
         let output = command.output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(2) && said.contains(told), "{said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(2) && stderr.contains(expected), "{stderr}");
     }
 }

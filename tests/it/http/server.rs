@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, Once, mpsc};
 use std::thread::JoinHandle;
 
-use weir::http::server::{HttpConfig, bind, serve_at};
+use weir::http::server::{HttpConfig, bind, serve_on_socket};
 use weir::ids::NodeId;
 use weir::node::Node;
 use weir::runtime::config::NodeConfig;
@@ -15,9 +15,9 @@ use crate::http::owner::{Owner, is_relayed};
 /// What panicked, on whatever thread. A server goes on after most panics, and a test would not see them.
 static PANICS: Mutex<Vec<String>> = Mutex::new(vec![]);
 
-fn note_panics() {
-    static IS_NOTED: Once = Once::new();
-    IS_NOTED.call_once(|| {
+fn install_panic_hook() {
+    static INSTALL_HOOK: Once = Once::new();
+    INSTALL_HOOK.call_once(|| {
         let hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             PANICS.lock().unwrap().push(panic.to_string());
@@ -39,25 +39,25 @@ pub struct TestServer {
 
 impl TestServer {
     pub fn start() -> Self {
-        Self::with(|_, _| {})
+        Self::with_config(|_, _| {})
     }
 
     /// Starts a server whose defaults `change` has changed.
     #[allow(clippy::disallowed_methods, reason = "a server in a test lives beside its clients")]
-    pub fn with(change: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
-        note_panics();
+    pub fn with_config(configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
+        install_panic_hook();
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);
         let mut node = NodeConfig::for_cores(2);
-        change(&mut http, &mut node);
+        configure(&mut http, &mut node);
         let socket = bind(http.bind).unwrap();
         let address = socket.local_addr().unwrap().as_socket().unwrap();
-        let owner = is_relayed().then(|| Owner::with(&node));
+        let owner = is_relayed().then(|| Owner::with_config(&node));
         let storage = owner.as_ref().map(|owner| {
             node.max_running_sessions = 0;
             let links = http.links.insert(Arc::new(TlsLinks::generate()));
             owner.storage(address, http.tls.is_some(), links.key())
         });
-        let (started, has_started) = mpsc::channel();
+        let (started_tx, started_rx) = mpsc::channel();
         let (stop, stopped) = tokio::sync::oneshot::channel();
         let scheme = if http.tls.is_some() { "https" } else { "http" };
         let thread = std::thread::spawn(move || {
@@ -65,14 +65,14 @@ impl TestServer {
                 let links = http.links.clone().map(|links| links as _);
                 let node = Node::launch_with(&node, NodeId(0), storage, links, None, None);
                 node.restore().await.unwrap();
-                let running = serve_at(socket, &http, node.clone()).unwrap();
-                started.send(()).unwrap();
+                let running = serve_on_socket(socket, &http, node.clone()).unwrap();
+                started_tx.send(()).unwrap();
                 let _ = stopped.await;
                 running.drain().await.unwrap();
                 node.health().await.unwrap().opened_sessions_total
             })
         });
-        has_started.recv().expect("the server starts");
+        started_rx.recv().expect("the server starts");
         let origin = format!("{scheme}://{address}");
         Self { address, origin, stop: Some(stop), thread: Some(thread), owner }
     }
@@ -92,9 +92,9 @@ impl Drop for TestServer {
     fn drop(&mut self) {
         self.begin_drain();
         if let Some(thread) = self.thread.take() {
-            let ended = thread.join();
+            let result = thread.join();
             if !std::thread::panicking() {
-                let opened = ended.expect("the server ended well");
+                let opened = result.expect("the server ended well");
                 assert!(
                     self.owner.is_none() || opened == 0,
                     "the front has opened {opened} sessions"

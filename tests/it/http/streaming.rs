@@ -12,7 +12,7 @@ use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 
 /// The plan's example 9.1, mended, and without a swarm: with one the session would stay.
-pub const MENDED: &str = r#"{
+pub const SPEC_EXAMPLE: &str = r#"{
     "matrix": {
         "rows": 3, "cols": 3,
         "data": {
@@ -36,9 +36,9 @@ fn check_solution(x: &Value) {
 }
 
 #[test]
-fn the_mended_example_streams_to_its_solution() {
+fn spec_example_streams_to_its_solution() {
     let server = TestServer::start();
-    let response = post_json(server.address, "/api/v1/solve-stream", MENDED);
+    let response = post_json(server.address, "/api/v1/solve-stream", SPEC_EXAMPLE);
     assert_eq!(response.status, 200);
     assert_eq!(response.header("content-type"), Some("application/x-ndjson"));
     assert_eq!(response.header("cache-control"), Some("no-store, no-transform"));
@@ -62,19 +62,19 @@ fn the_mended_example_streams_to_its_solution() {
 }
 
 #[test]
-fn a_client_is_told_that_its_guess_was_replaced() {
+fn replaced_initial_guess_is_reported() {
     let server = TestServer::start();
     let body = r#"{"matrix": [[4, 1], [1, 3]], "vector": [0, 0], "initial_guess": [1, 2]}"#;
-    let told = post_json(server.address, "/api/v1/solve-stream", body).text();
-    assert!(told.contains("the initial guess is replaced by zero"), "{told}");
+    let text = post_json(server.address, "/api/v1/solve-stream", body).text();
+    assert!(text.contains("the initial guess is replaced by zero"), "{text}");
 }
 
 #[test]
-fn events_carry_the_same_frames_under_ids_of_their_own() {
+fn server_sent_events_carry_frames_with_event_ids() {
     let server = TestServer::start();
     let headers = [("content-type", "application/json"), ("accept", "text/event-stream")];
     let response =
-        request(server.address, "POST /api/v1/solve-stream", &headers, MENDED.as_bytes());
+        request(server.address, "POST /api/v1/solve-stream", &headers, SPEC_EXAMPLE.as_bytes());
     assert_eq!(response.header("content-type"), Some("text/event-stream"));
     let session = response.header("weir-session-id").unwrap().to_owned();
     let text = response.text();
@@ -92,9 +92,9 @@ fn events_carry_the_same_frames_under_ids_of_their_own() {
 }
 
 #[test]
-fn a_session_can_be_opened_asked_listened_to_and_deleted() {
+fn session_can_be_opened_streamed_read_and_deleted() {
     let server = TestServer::start();
-    let created = post_json(server.address, "/api/v1/sessions", MENDED);
+    let created = post_json(server.address, "/api/v1/sessions", SPEC_EXAMPLE);
     assert_eq!(created.status, 201);
     let location = created.header("location").unwrap().to_owned();
     let status = created.json();
@@ -112,9 +112,9 @@ fn a_session_can_be_opened_asked_listened_to_and_deleted() {
     let solution = get(server.address, &format!("{location}/solution")).json();
     check_solution(&solution["x"]);
     assert_eq!(solution["converged"], true);
-    let chosen = get(server.address, &format!("{location}/solution?indices=2,0")).json();
-    assert_eq!(chosen["indices"], serde_json::json!([2, 0]));
-    assert_eq!(chosen["x"], serde_json::json!([solution["x"][2], solution["x"][0]]));
+    let selected = get(server.address, &format!("{location}/solution?indices=2,0")).json();
+    assert_eq!(selected["indices"], serde_json::json!([2, 0]));
+    assert_eq!(selected["x"], serde_json::json!([solution["x"][2], solution["x"][0]]));
     check_binary(&server, &location, &solution);
 
     let deleted = request(server.address, &format!("DELETE {location}"), &[], b"");
@@ -136,7 +136,7 @@ fn check_binary(server: &TestServer, location: &str, solution: &Value) {
 }
 
 #[test]
-fn a_hundred_streams_at_once_all_come_to_their_end() {
+fn hundred_concurrent_streams_all_complete() {
     let server = TestServer::start();
     let options = serde_json::json!({
         "tolerance": 1e-15, "max_iterations": 2_000, "update_every": 1, "damping": 1e-4,
@@ -160,7 +160,7 @@ fn a_hundred_streams_at_once_all_come_to_their_end() {
 }
 
 #[test]
-fn requests_sent_together_are_answered_one_after_the_other_however_little_is_taken_at_a_time() {
+fn pipelined_requests_are_served_in_order_to_a_slow_reader() {
     const STREAM: &str = "POST /api/v1/solve-stream";
     const HEALTH: &str = "GET /api/v1/health";
     let server = TestServer::start();
@@ -172,7 +172,7 @@ fn requests_sent_together_are_answered_one_after_the_other_however_little_is_tak
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     let large = poisson(120, "hybrid", json!({}));
     let mut requests = String::new();
-    for (line, body) in [(STREAM, &*large), (HEALTH, ""), (STREAM, MENDED), (HEALTH, "")] {
+    for (line, body) in [(STREAM, &*large), (HEALTH, ""), (STREAM, SPEC_EXAMPLE), (HEALTH, "")] {
         let length = body.len();
         requests += &format!(
             "{line} HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json\r\n\
@@ -181,10 +181,10 @@ fn requests_sent_together_are_answered_one_after_the_other_however_little_is_tak
         );
     }
     socket.write_all(requests.as_bytes()).unwrap();
-    let (first, health) = Response::of(STREAM, socket).and_next(HEALTH);
-    let (healthy, second) = health.and_next(STREAM);
-    let (second, health) = second.and_next(HEALTH);
-    assert!(String::from_utf8(healthy).unwrap().starts_with('{') && health.json().is_object());
+    let (first, health) = Response::read_from(STREAM, socket).read_next(HEALTH);
+    let (health_body, second) = health.read_next(STREAM);
+    let (second, health) = second.read_next(HEALTH);
+    assert!(String::from_utf8(health_body).unwrap().starts_with('{') && health.json().is_object());
     for (stream, order) in [(first, 14_400), (second, 3)] {
         let text = String::from_utf8(stream).unwrap();
         let frames: Vec<Value> =

@@ -1,17 +1,17 @@
 //! Servers that share a Redis, as real processes. This file tests what they do when the Redis fails or is set up badly.
 
-mod account;
 pub mod certificates;
 mod clients;
 mod consistency;
+mod failover;
 mod faults;
 mod feeds;
 mod growth;
 mod memory;
-mod moving;
 pub mod node;
+mod outcomes;
 mod proxy;
-mod relaying;
+mod relay;
 mod reports;
 
 use std::process::Command;
@@ -22,12 +22,12 @@ use weir::runtime::clock::Clock;
 
 use crate::http::client::get;
 use crate::http::process::Process;
-use crate::http::swarm::node::{IDENTITY, Node, named};
+use crate::http::swarm::node::{IDENTITY, Node, idempotency_key};
 use crate::storage::Redis;
 
 #[test]
 #[allow(clippy::disallowed_methods, reason = "a Redis stands still for a given time")]
-fn a_change_is_not_called_pending_while_the_redis_stands_still() {
+fn update_is_not_reported_pending_while_redis_is_frozen() {
     let redis = Redis::start();
     let node = Node::start(&redis, "");
     let session = node.open(IDENTITY);
@@ -40,8 +40,8 @@ fn a_change_is_not_called_pending_while_the_redis_stands_still() {
             redis.signal("-CONT");
         });
         // Within the interval nobody can know. Then it is waited for.
-        let standing = std::iter::repeat_with(send).find(|standing| standing != "pending");
-        assert_eq!(standing.unwrap(), "durable");
+        let durability = std::iter::repeat_with(send).find(|durability| durability != "pending");
+        assert_eq!(durability.unwrap(), "durable");
     });
 }
 
@@ -54,10 +54,10 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     let session = node.open(IDENTITY);
     redis.kill();
     let clock = Clock::system();
-    let asked = clock.now();
-    let problem = node.add(&session, named(1)).json();
+    let start = clock.now();
+    let problem = node.add(&session, idempotency_key(1)).json();
     assert_eq!(problem["type"], "/problems/outcome-unknown", "{problem}");
-    let waited = clock.now().since(asked);
+    let waited = clock.now().since(start);
     assert!(waited < Duration::from_secs(10), "{waited:?}");
     let problem = get(node.address, &format!("{session}/solution")).json();
     assert_eq!(problem["type"], "/problems/lease-expired", "{problem}");
@@ -65,18 +65,18 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     // No other node can take over a session that is not persisted.
     let unpersisted = node.open(&IDENTITY.replace("true", "false"));
     assert_eq!(get(node.address, &format!("{unpersisted}/solution")).status, 200);
-    redis.go_on();
+    redis.restart();
     // It has counted, and is kept by now.
-    let answer = node.served(|| node.add(&session, named(1))).json();
+    let response = node.retry_on_503(|| node.add(&session, idempotency_key(1))).json();
     assert_eq!(
-        (&answer["status"], &answer["durability"]),
+        (&response["status"], &response["durability"]),
         (&"duplicate".into(), &"durable".into())
     );
     assert_eq!([&node, &other].map(|it| it.get("/readyz").status), [200; 2]);
 }
 
 /// What a server says when it starts with these flags, and its exit code if it ends.
-fn says(redis: &Redis, flags: &[&str]) -> (Option<i32>, String) {
+fn run_server(redis: &Redis, flags: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
     // It has another parent, so it ends as soon as it listens.
     command.args(["serve", "--port", "0", "--parent", "0", "--store", &redis.address()]);
@@ -85,21 +85,21 @@ fn says(redis: &Redis, flags: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
-fn what_may_cost_sessions_is_told_at_the_start_and_two_servers_at_one_address_are_refused() {
+fn startup_warns_of_unsafe_config_and_rejects_duplicate_address() {
     let redis = Redis::start();
     let first = Process::start(&["--store", &redis.address()]);
-    let (code, said) = says(&redis, &["--advertise", &first.address.to_string()]);
-    assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains(&format!("answers at {}", first.address)), "{said}");
+    let (code, stderr) = run_server(&redis, &["--advertise", &first.address.to_string()]);
+    assert_eq!(code, Some(2), "{stderr}");
+    assert!(stderr.contains(&format!("answers at {}", first.address)), "{stderr}");
 
-    let away = Process::start(&["--store", &redis.address(), "--advertise", "10.0.0.9:3000"]);
-    let (_, said) = says(&redis, &[]);
-    assert!(said.contains("the server at 10.0.0.9:3000 cannot reach this one"), "{said}");
-    drop(away);
+    let remote = Process::start(&["--store", &redis.address(), "--advertise", "10.0.0.9:3000"]);
+    let (_, stderr) = run_server(&redis, &[]);
+    assert!(stderr.contains("the server at 10.0.0.9:3000 cannot reach this one"), "{stderr}");
+    drop(remote);
 
-    redis.ask(&["CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru"]);
-    let (_, said) = says(&redis, &[]);
-    assert!(said.contains("set it to noeviction"), "{said}");
+    redis.command(&["CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru"]);
+    let (_, stderr) = run_server(&redis, &[]);
+    assert!(stderr.contains("set it to noeviction"), "{stderr}");
     let server = Process::start(&["--store", &redis.address()]);
     let health = get(server.address, "/api/v1/health").json();
     let warnings = health["node"]["store"]["warnings"].as_array().unwrap();

@@ -24,7 +24,7 @@ pub fn request_for(system: &LinearSystem, method: &str, options: Value) -> Strin
 }
 
 /// A solve that takes minutes, announced at each iteration.
-pub fn endless(side: usize) -> String {
+pub fn long_running(side: usize) -> String {
     let options = json!({
         "tolerance": 1e-12, "max_iterations": 100_000_000u64, "update_every": 1,
         "max_x_partial_entries": "all", "damping": 0.01,

@@ -8,8 +8,8 @@ use serde_json::json;
 use crate::http::client::{Response, get, post_json};
 use crate::http::process::Process;
 use crate::http::server::TestServer;
-use crate::http::swarm::certificates::Folder;
-use crate::http::swarm::node::{IDENTITY, Node, PATIENT, eventually};
+use crate::http::swarm::certificates::ValidatorDir;
+use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node, eventually};
 use crate::http::websocket::client::Socket;
 use crate::storage::Redis;
 
@@ -21,7 +21,7 @@ fn open(address: SocketAddr) -> String {
 }
 
 /// Sends a request without reading the response.
-fn begin(address: SocketAddr, path: &str) -> TcpStream {
+fn send_get(address: SocketAddr, path: &str) -> TcpStream {
     let mut socket = TcpStream::connect(address).unwrap();
     write!(socket, "GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").unwrap();
     socket
@@ -38,9 +38,12 @@ fn expired_wait_releases_its_slot() {
     let server = TestServer::start();
     let path = format!("{}/solution?at_least=1&wait_ms=2", open(server.address));
     for _ in 0..(SLOTS + 64) / 16 {
-        let sockets = [(); 16].map(|()| begin(server.address, &path));
+        let sockets = [(); 16].map(|()| send_get(server.address, &path));
         for socket in sockets {
-            assert_eq!(Response::of(&format!("GET {path}"), socket).json()["settled"], false);
+            assert_eq!(
+                Response::read_from(&format!("GET {path}"), socket).json()["settled"],
+                false
+            );
         }
     }
 }
@@ -53,7 +56,7 @@ fn disconnected_reader_releases_its_slot() {
         let found = get(server.address, &format!("{path}&wait_ms=20")).status;
         (found == status).then_some(())
     };
-    let reader = || begin(server.address, &format!("{path}&wait_ms=300000"));
+    let reader = || send_get(server.address, &format!("{path}&wait_ms=300000"));
     let mut readers: Vec<_> = (0..SLOTS).map(|_| reader()).collect();
     eventually("all slots are taken", || {
         // The previous probe may have held the last slot while a reader arrived, so that reader is replaced.
@@ -75,15 +78,16 @@ fn expired_wait_does_not_prevent_the_idle_timeout() {
 
 #[test]
 fn cancelled_certificate_waits_do_not_prevent_the_idle_timeout() {
-    let (redis, folder) = (Redis::start(), Folder::of(1));
-    let node = Node::start(&redis, &format!("{PATIENT} --max-idle 2s {}", folder.flags(0)));
+    let (redis, validators) = (Redis::start(), ValidatorDir::new(1));
+    let node = Node::start(&redis, &format!("{LONG_LEASE} --max-idle 2s {}", validators.flags(0)));
     let [by_http, by_socket] = [(); 2].map(|()| {
         // The update makes the system singular, so no certificate ever arrives.
         let session = node.open(&IDENTITY.replace("live", "swarm_enabled"));
         node.add(&session, json!({"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}));
         session
     });
-    let reader = begin(node.address, &format!("{by_http}/certificate?at_least=1&wait_ms=300000"));
+    let reader =
+        send_get(node.address, &format!("{by_http}/certificate?at_least=1&wait_ms=300000"));
     let mut socket = Socket::open(node.address);
     let id = by_socket.rsplit('/').next();
     socket.send_json(

@@ -9,12 +9,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::http::client::{get, post_json, request};
-use crate::http::listeners::await_status;
 use crate::http::server::TestServer;
-use crate::http::systems::{endless, poisson};
+use crate::http::subscribers::await_status;
+use crate::http::systems::{long_running, poisson};
 use client::{CONTINUE, PING, PONG, Socket, TEXT, masked};
 
-const NOBODY: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
+const UNKNOWN_SESSION: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
 
 /// Opens a live session that nobody listens to, of 36 unknowns; its id.
 fn live_session(server: &TestServer) -> String {
@@ -33,7 +33,7 @@ fn solve_request(body: &str, request_id: Value) -> Value {
     message
 }
 
-fn cost(session: &str, index: usize, value: f64) -> Value {
+fn cost_update(session: &str, index: usize, value: f64) -> Value {
     json!({
         "type": "cost_update",
         "session_id": session,
@@ -41,12 +41,12 @@ fn cost(session: &str, index: usize, value: f64) -> Value {
     })
 }
 
-fn about(kind: &str, session: &str) -> Value {
+fn session_message(kind: &str, session: &str) -> Value {
     json!({"type": kind, "session_id": session})
 }
 
 #[test]
-fn a_solve_is_asked_for_and_streamed_over_one_socket() {
+fn solve_is_requested_and_streamed_over_one_socket() {
     let server = TestServer::start();
     let mut socket = Socket::open_at(server.address, "/api/v1/solve-stream");
     for request_id in [json!("first"), json!(2)] {
@@ -59,14 +59,14 @@ fn a_solve_is_asked_for_and_streamed_over_one_socket() {
         assert_eq!(opened["type"], "session_opened");
         assert_eq!(opened["session_id"], subscribed["session_id"]);
         assert_eq!(opened["warnings"], json!([]), "the envelope is no surprise");
-        let solution = socket.next_of("solution");
+        let solution = socket.next_of_type("solution");
         assert_eq!(solution["x"].as_array().unwrap().len(), 36);
         assert_eq!(socket.json()["reason"], "converged");
     }
 }
 
 #[test]
-fn frames_are_those_of_every_other_stream() {
+fn frames_match_the_http_stream() {
     let server = TestServer::start();
     let opened = post_json(server.address, "/api/v1/sessions", &poisson(200, "cg", json!({})));
     let session = opened.json()["session_id"].as_str().unwrap().to_owned();
@@ -75,7 +75,7 @@ fn frames_are_those_of_every_other_stream() {
     let lines: Vec<String> = get(server.address, &path).lines().collect();
 
     let mut socket = Socket::open(server.address);
-    let subscribed = socket.ask(&about("subscribe", &session));
+    let subscribed = socket.request(&session_message("subscribe", &session));
     assert_eq!(subscribed["session_id"], session.as_str());
     let (mut messages, mut longest) = (vec![], 0);
     for _ in &lines {
@@ -90,7 +90,7 @@ fn frames_are_those_of_every_other_stream() {
     let from = json!({
         "type": "subscribe", "session_id": session, "from_sequence": 3, "include_solution": false,
     });
-    socket.ask(&from);
+    socket.request(&from);
     let missed = format!("{path}?from_sequence=3&include_solution=false");
     let expected: Vec<Value> = get(server.address, &missed).frames().collect();
     assert!(expected.len() > lines.len(), "updates are kept, too");
@@ -101,20 +101,20 @@ fn frames_are_those_of_every_other_stream() {
     let end = expected.last().unwrap();
     let mut socket = Socket::open(server.address);
     let next = end["sequence"].as_u64().unwrap() + 1;
-    socket.ask(&json!({"type": "subscribe", "session_id": session, "from_sequence": next}));
+    socket.request(&json!({"type": "subscribe", "session_id": session, "from_sequence": next}));
     assert_eq!(&socket.json(), end);
 }
 
 #[test]
-fn one_socket_follows_many_sessions_and_changes_them() {
+fn one_socket_subscribes_to_and_updates_many_sessions() {
     let server = TestServer::start();
     let (one, other) = (live_session(&server), live_session(&server));
     let mut socket = Socket::open(server.address);
     for session in [&one, &other] {
-        assert_eq!(socket.ask(&about("subscribe", session))["type"], "subscribed");
+        assert_eq!(socket.request(&session_message("subscribe", session))["type"], "subscribed");
     }
     for (session, index) in [(&one, 3), (&other, 4), (&one, 5)] {
-        let mut update = cost(session, index, 2.0);
+        let mut update = cost_update(session, index, 2.0);
         update["request_id"] = json!(index);
         socket.send_json(&update);
     }
@@ -137,13 +137,13 @@ fn one_socket_follows_many_sessions_and_changes_them() {
     }
     assert_eq!(acknowledged, [3, 4, 5]);
 
-    let unsubscribed = socket.ask(&about("unsubscribe", &one));
+    let unsubscribed = socket.request(&session_message("unsubscribe", &one));
     assert_eq!(
         (&unsubscribed["type"], &unsubscribed["session_id"]),
         (&json!("unsubscribed"), &json!(one))
     );
-    assert_eq!(socket.ask(&cost(&one, 3, 7.0))["system_version"], 3);
-    socket.send_json(&cost(&other, 3, 7.0));
+    assert_eq!(socket.request(&cost_update(&one, 3, 7.0))["system_version"], 3);
+    socket.send_json(&cost_update(&other, 3, 7.0));
     let (mut is_acknowledged, mut is_solved) = (false, false);
     while !(is_acknowledged && is_solved) {
         let message = socket.json();
@@ -152,9 +152,9 @@ fn one_socket_follows_many_sessions_and_changes_them() {
         is_solved |= message["type"] == "convergence_signal" && message["system_version"] == 2;
     }
     // It may be followed again, and tells what it came to meanwhile.
-    assert_eq!(socket.ask(&about("subscribe", &one))["type"], "subscribed");
+    assert_eq!(socket.request(&session_message("subscribe", &one))["type"], "subscribed");
     loop {
-        let message = socket.next_of("iteration_update");
+        let message = socket.next_of_type("iteration_update");
         if message["session_id"] == one.as_str() && message["system_version"] == 3 {
             break;
         }
@@ -162,13 +162,13 @@ fn one_socket_follows_many_sessions_and_changes_them() {
 }
 
 #[test]
-fn changes_count_before_what_is_asked_after_them() {
+fn updates_are_applied_before_later_queries() {
     let server = TestServer::start();
     let session = live_session(&server);
     let mut socket = Socket::open(server.address);
     let mut bytes = vec![];
     for index in 0..1_000 {
-        let update = cost(&session, index % 36, index as f64);
+        let update = cost_update(&session, index % 36, index as f64);
         bytes.extend(masked(0x80 | TEXT, update.to_string().as_bytes()));
     }
     let verify =
@@ -176,9 +176,9 @@ fn changes_count_before_what_is_asked_after_them() {
     bytes.extend(masked(0x80 | TEXT, verify.to_string().as_bytes()));
     socket.send_bytes(&bytes);
     for version in 1..=1_000 {
-        let answer = socket.json();
-        assert_eq!(answer["system_version"], version, "{answer}");
-        assert_eq!(answer["in_reply_to"], "cost_update");
+        let response = socket.json();
+        assert_eq!(response["system_version"], version, "{response}");
+        assert_eq!(response["in_reply_to"], "cost_update");
     }
     let verified = socket.json();
     assert_eq!(verified["type"], "verification_result");
@@ -192,15 +192,15 @@ fn changes_count_before_what_is_asked_after_them() {
 }
 
 #[test]
-fn what_is_wrong_is_said_to_who_asked_and_the_socket_goes_on() {
+fn errors_are_reported_and_socket_stays_open() {
     let server = TestServer::start();
     let session = live_session(&server);
     let mut socket = Socket::open(server.address);
     let cases = [
         (json!({"type": "subscribe"}), 422, "invalid-request"),
-        (about("subscribe", NOBODY), 404, "unknown-session"),
-        (about("unsubscribe", &session), 422, "invalid-request"),
-        (about("cancel", NOBODY), 404, "unknown-session"),
+        (session_message("subscribe", UNKNOWN_SESSION), 404, "unknown-session"),
+        (session_message("unsubscribe", &session), 422, "invalid-request"),
+        (session_message("cancel", UNKNOWN_SESSION), 404, "unknown-session"),
         (json!({"type": "verify", "session_id": session, "rows": [36]}), 422, "invalid-request"),
         (
             json!({"type": "solve_request", "matrix": [[1, 2]], "vector": [1]}),
@@ -211,53 +211,58 @@ fn what_is_wrong_is_said_to_who_asked_and_the_socket_goes_on() {
     for (message, status, code) in cases {
         let mut message = message;
         message["request_id"] = json!(code);
-        let answer = socket.ask(&message);
-        assert_eq!(answer["type"], "error", "{answer}");
-        assert_eq!(answer["request_id"], code);
-        let problem = &answer["problem"];
+        let response = socket.request(&message);
+        assert_eq!(response["type"], "error", "{response}");
+        assert_eq!(response["request_id"], code);
+        let problem = &response["problem"];
         let expected = (json!(status), json!(format!("/problems/{code}")));
-        assert_eq!((&problem["status"], &problem["type"]), (&expected.0, &expected.1), "{answer}");
+        assert_eq!(
+            (&problem["status"], &problem["type"]),
+            (&expected.0, &expected.1),
+            "{response}"
+        );
     }
     for text in ["nonsense", r#"{"type": "subscrbe"}"#, "[]", r#"{"type": "ping"} x"#] {
         socket.send(text);
-        let answer = socket.json();
-        assert_eq!(answer["type"], "error", "{text}: {answer}");
+        let response = socket.json();
+        assert_eq!(response["type"], "error", "{text}: {response}");
     }
     let stale = json!({
         "type": "cost_update", "session_id": session, "request_id": 1,
         "rhs_updates": [{"index": 0, "old_value": 99, "new_value": 1}],
     });
-    let refused = socket.ask(&stale);
-    assert_eq!((&refused["status"], &refused["request_id"]), (&json!("rejected"), &json!(1)));
-    assert_eq!(refused["problem"]["status"], 409);
-    assert_eq!(socket.ask(&about("subscribe", &session))["type"], "subscribed");
-    assert_eq!(socket.ask(&about("subscribe", &session))["problem"]["status"], 422);
-    assert_eq!(socket.ask(&json!({"type": "ping", "request_id": 5}))["type"], "pong");
+    let rejected = socket.request(&stale);
+    assert_eq!((&rejected["status"], &rejected["request_id"]), (&json!("rejected"), &json!(1)));
+    assert_eq!(rejected["problem"]["status"], 409);
+    assert_eq!(socket.request(&session_message("subscribe", &session))["type"], "subscribed");
+    assert_eq!(socket.request(&session_message("subscribe", &session))["problem"]["status"], 422);
+    assert_eq!(socket.request(&json!({"type": "ping", "request_id": 5}))["type"], "pong");
 }
 
 #[test]
-fn what_was_asked_of_a_session_is_answered_before_it_is_cancelled() {
+fn earlier_requests_complete_before_cancel() {
     let server = TestServer::start();
     for _ in 0..20 {
         let session = live_session(&server);
         let mut socket = Socket::open(server.address);
-        socket.send_json(&cost(&session, 3, 2.0));
-        socket.send_json(&about("verify", &session));
-        socket.send_json(&about("cancel", &session));
-        let answers: Vec<Value> = (0..3).map(|_| socket.json()["type"].clone()).collect();
-        assert_eq!(answers, ["cost_acknowledgement", "verification_result", "cancelled"]);
+        socket.send_json(&cost_update(&session, 3, 2.0));
+        socket.send_json(&session_message("verify", &session));
+        socket.send_json(&session_message("cancel", &session));
+        let responses: Vec<Value> = (0..3).map(|_| socket.json()["type"].clone()).collect();
+        assert_eq!(responses, ["cost_acknowledgement", "verification_result", "cancelled"]);
     }
 }
 
 #[test]
-fn a_session_is_cancelled_and_its_listeners_are_told() {
+fn cancel_notifies_subscribers() {
     let server = TestServer::start();
     let mut socket = Socket::open(server.address);
-    socket.send_json(&solve_request(&endless(20), Value::Null));
+    socket.send_json(&solve_request(&long_running(20), Value::Null));
     let session = socket.json()["session_id"].as_str().unwrap().to_owned();
-    let mut listener = get(server.address, &format!("/api/v1/sessions/{session}/stream")).frames();
-    assert_eq!(listener.next().unwrap()["type"], "session_opened");
-    socket.send_json(&about("cancel", &session));
+    let mut subscriber =
+        get(server.address, &format!("/api/v1/sessions/{session}/stream")).frames();
+    assert_eq!(subscriber.next().unwrap()["type"], "session_opened");
+    socket.send_json(&session_message("cancel", &session));
     // The answer and the end of the stream come in either order.
     let (mut is_cancelled, mut has_ended) = (false, false);
     while !(is_cancelled && has_ended) {
@@ -265,16 +270,16 @@ fn a_session_is_cancelled_and_its_listeners_are_told() {
         is_cancelled |= message["type"] == "cancelled";
         has_ended |= message["type"] == "end" && message["reason"] == "deleted";
     }
-    assert_eq!(listener.last().unwrap()["reason"], "deleted");
+    assert_eq!(subscriber.last().unwrap()["reason"], "deleted");
 }
 
 #[test]
-fn a_session_ends_with_the_socket_that_asked_for_it() {
+fn session_ends_when_its_socket_closes() {
     let server = TestServer::start();
     let mut socket = Socket::open(server.address);
-    socket.send_json(&solve_request(&endless(20), Value::Null));
+    socket.send_json(&solve_request(&long_running(20), Value::Null));
     let session = socket.json()["session_id"].as_str().unwrap().to_owned();
-    socket.next_of("iteration_update");
+    socket.next_of_type("iteration_update");
     drop(socket);
     let ended = await_status(&server, &session, Duration::from_secs(10), |status| {
         status["state"] == "ended"
@@ -283,18 +288,18 @@ fn a_session_ends_with_the_socket_that_asked_for_it() {
 }
 
 #[test]
-fn solves_go_on_beside_each_other() {
+fn solves_run_concurrently() {
     let server = TestServer::start();
     let mut socket = Socket::open(server.address);
     let body = poisson(40, "cg", json!({}));
     for number in 0..30 {
         socket.send_json(&solve_request(&body, json!(number)));
     }
-    let (mut asked, mut ended) = (vec![], 0);
+    let (mut request_ids, mut ended) = (vec![], 0);
     while ended < 30 {
         let message = socket.json();
         match message["type"].as_str().unwrap() {
-            "subscribed" => asked.push(message["request_id"].as_u64().unwrap()),
+            "subscribed" => request_ids.push(message["request_id"].as_u64().unwrap()),
             "end" => {
                 assert_eq!(message["reason"], "converged");
                 ended += 1;
@@ -302,21 +307,21 @@ fn solves_go_on_beside_each_other() {
             _ => {}
         }
     }
-    asked.sort_unstable();
-    assert!(asked.into_iter().eq(0..30));
+    request_ids.sort_unstable();
+    assert!(request_ids.into_iter().eq(0..30));
 }
 
 #[test]
-fn messages_come_in_fragments_with_pings_between_them() {
+fn fragmented_message_may_be_interleaved_with_pings() {
     let server = TestServer::start();
     let mut socket = Socket::open(server.address);
     let text = r#"{"type": "ping", "request_id": "grüße"}"#.as_bytes();
     // The cut goes through a letter of two bytes.
-    let cut = 1 + text.iter().position(|&byte| byte >= 0x80).unwrap();
-    let mut bytes = masked(TEXT, &text[..cut]);
+    let split = 1 + text.iter().position(|&byte| byte >= 0x80).unwrap();
+    let mut bytes = masked(TEXT, &text[..split]);
     bytes.extend(masked(0x80 | PING, b"between"));
     bytes.extend(masked(CONTINUE, b""));
-    bytes.extend(masked(0x80 | CONTINUE, &text[cut..]));
+    bytes.extend(masked(0x80 | CONTINUE, &text[split..]));
     for byte in bytes {
         socket.send_bytes(&[byte]);
     }
@@ -326,7 +331,7 @@ fn messages_come_in_fragments_with_pings_between_them() {
 }
 
 #[test]
-fn a_text_that_was_cut_into_lines_is_put_together() {
+fn json_split_across_messages_is_reassembled() {
     let server = TestServer::start();
     let mut socket = Socket::open(server.address);
     for line in ["{", r#""type": "ping","#, r#""request_id": 1"#, "}"] {
@@ -336,9 +341,9 @@ fn a_text_that_was_cut_into_lines_is_put_together() {
     // One that is never ended is named when the next message comes, which counts.
     socket.send(r#"{"type": "subscribe","#);
     socket.send(r#"{"type": "ping", "request_id": 2}"#);
-    let refused = socket.json();
-    assert_eq!(refused["problem"]["type"], "/problems/malformed-body", "{refused}");
-    assert_eq!(refused["in_reply_to"], "subscribe");
+    let rejected = socket.json();
+    assert_eq!(rejected["problem"]["type"], "/problems/malformed-body", "{rejected}");
+    assert_eq!(rejected["in_reply_to"], "subscribe");
     assert_eq!(socket.json()["request_id"], 2);
     // Or after a while.
     socket.send(r#"{"request_id": 3,"#);
@@ -346,7 +351,7 @@ fn a_text_that_was_cut_into_lines_is_put_together() {
 }
 
 #[test]
-fn what_does_not_open_a_socket_is_told_what_it_lacks() {
+fn invalid_handshakes_are_rejected() {
     let server = TestServer::start();
     let plain = get(server.address, "/ws/solver");
     assert_eq!(plain.status, 426);
@@ -360,26 +365,26 @@ fn what_does_not_open_a_socket_is_told_what_it_lacks() {
     assert_eq!((old.status, old.header("sec-websocket-version")), (426, Some("13")));
     assert_eq!(get(server.address, "/api/v1/solve-stream").status, 426);
     assert_eq!(post_json(server.address, "/ws/solver", "{}").status, 405);
-    let (answer, _) = client::upgrade(server.address, "/ws/solver?flush=1", "");
-    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    let (response, _) = client::upgrade(server.address, "/ws/solver?flush=1", "");
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
     let foreign = "origin: http://evil.example\r\n";
     for path in ["/ws/solver", "/api/v1/solve-stream"] {
-        let (answer, _) = client::upgrade(server.address, path, foreign);
-        assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
-        let (answer, _) =
+        let (response, _) = client::upgrade(server.address, path, foreign);
+        assert!(response.starts_with("HTTP/1.1 403 "), "{response}");
+        let (response, _) =
             client::upgrade(server.address, path, "origin: http://localhost:5173\r\n");
-        assert!(answer.starts_with("HTTP/1.1 101 "), "{answer}");
+        assert!(response.starts_with("HTTP/1.1 101 "), "{response}");
     }
 }
 
 #[test]
-fn frames_are_gathered_for_as_long_as_the_address_says() {
+fn url_sets_flush_interval() {
     let server = TestServer::start();
     let session = live_session(&server);
     let mut socket = Socket::open_at(server.address, "/ws/solver?flush_interval_ms=20");
-    assert_eq!(socket.ask(&about("subscribe", &session))["type"], "subscribed");
+    assert_eq!(socket.request(&session_message("subscribe", &session))["type"], "subscribed");
     for index in 0..36 {
-        let answer = socket.ask(&cost(&session, index, 3.0));
-        assert_eq!(answer["system_version"], index as u64 + 1);
+        let response = socket.request(&cost_update(&session, index, 3.0));
+        assert_eq!(response["system_version"], index as u64 + 1);
     }
 }

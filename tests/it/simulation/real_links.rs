@@ -5,118 +5,122 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use weir::http::server::{HttpConfig, Running, bind, serve_at};
+use weir::http::server::{HttpConfig, RunningServer, bind, serve_on_socket};
 use weir::ids::{FrameSequence, NodeId, SessionId};
-use weir::node::{NewSession, Node, Opened};
-use weir::policy::announcing::UpdateEvery;
+use weir::node::{NewSession, Node, OpenedSession};
+use weir::policy::publish_interval::UpdateEvery;
 use weir::protocol::ndjson::write_frame;
 use weir::runtime::config::NodeConfig;
 use weir::runtime::links::tls::TlsLinks;
-use weir::runtime::storage::redis::{Member, RedisStorage};
+use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
-use weir::simulation::world;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::{MethodName, gallery};
 
 use super::HEARTBEATS;
-use crate::live_sessions::{accepted, cost, live_session};
+use crate::live_sessions::{accepted, add_cost, live_session};
 use crate::storage::Redis;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Opens sessions at the first node, and does all else at the second.
-async fn converse(nodes: Vec<Node>) -> Vec<Value> {
-    let (owner, other) = (&nodes[0], &nodes[1]);
-    [follow_a_solve(owner, other).await, change_costs(owner, other).await].concat()
+async fn run_workload(nodes: Vec<Node>) -> Vec<Value> {
+    let (owner, relay) = (&nodes[0], &nodes[1]);
+    [stream_solve(owner, relay).await, update_costs(owner, relay).await].concat()
 }
 
-fn session(method: MethodName) -> NewSession {
-    let mut new = live_session(gallery::resistor_grid(4, 1).unwrap(), method);
+fn new_session(method: MethodName) -> NewSession {
+    let mut request = live_session(gallery::resistor_grid(4, 1).unwrap(), method);
     // How often states are checked depends on how long that takes.
-    new.stream.verification_enabled = false;
-    new
+    request.stream.verification_enabled = false;
+    request
 }
 
-async fn follow(node: &Node, session: SessionId) -> FrameReceiver {
+async fn subscribe(node: &Node, session: SessionId) -> FrameReceiver {
     node.subscribe(session, true, Some(FrameSequence(1)), &ClientSocket::default()).await.unwrap()
 }
 
 /// Every frame of a solve. It is over before, so that none is conflated.
-async fn follow_a_solve(owner: &Node, other: &Node) -> Vec<Value> {
-    let mut new = session("cg".parse().unwrap());
-    (new.stream.live, new.stream.update_every) = (false, UpdateEvery::Every(NonZeroU64::MIN));
-    let Opened { session, frames } = owner.open(new).await.unwrap();
+async fn stream_solve(owner: &Node, relay: &Node) -> Vec<Value> {
+    let mut request = new_session("cg".parse().unwrap());
+    (request.stream.live, request.stream.update_every) =
+        (false, UpdateEvery::Every(NonZeroU64::MIN));
+    let OpenedSession { session, frames } = owner.open(request).await.unwrap();
     read_until(&mut frames.unwrap(), "end").await;
-    let read = read_until(&mut follow(other, session).await, "end").await;
-    assert!(read.len() > 10, "{read:?}");
-    read
+    let received = read_until(&mut subscribe(relay, session).await, "end").await;
+    assert!(received.len() > 10, "{received:?}");
+    received
 }
 
 /// What a live session says of each change. Its engines are chosen by measured times, so their frames are left out.
-async fn change_costs(owner: &Node, other: &Node) -> Vec<Value> {
-    let Opened { session, frames: first } = owner.open(session(MethodName::Direct)).await.unwrap();
-    let mut frames = follow(other, session).await;
+async fn update_costs(owner: &Node, relay: &Node) -> Vec<Value> {
+    let OpenedSession { session, frames: first } =
+        owner.open(new_session(MethodName::Direct)).await.unwrap();
+    let mut frames = subscribe(relay, session).await;
     drop(first);
-    let mut read = read_until(&mut frames, "solution").await;
+    let mut received = read_until(&mut frames, "solution").await;
     for version in 1..=5 {
-        let told = other.apply_costs(session, vec![cost(version as usize, 0.5)]).await.unwrap();
-        assert_eq!(told.verdicts, [accepted(version)]);
-        read.extend(read_until(&mut frames, "convergence_signal").await);
+        let reply =
+            relay.apply_updates(session, vec![add_cost(version as usize, 0.5)]).await.unwrap();
+        assert_eq!(reply.verdicts, [accepted(version)]);
+        received.extend(read_until(&mut frames, "convergence_signal").await);
     }
-    let (deleted, last) = tokio::join!(other.delete(session), read_until(&mut frames, "end"));
+    let (deleted, last) = tokio::join!(relay.delete(session), read_until(&mut frames, "end"));
     deleted.unwrap();
-    read.extend(last);
-    let told = ["session_opened", "solution", "costs_accepted", "convergence_signal", "end"];
-    read.retain(|frame| told.iter().any(|name| frame["type"] == *name));
-    let members = ["type", "system_version", "x", "updates", "converged", "reason"];
-    read.iter().map(|frame| members.map(|name| frame[name].clone()).into()).collect()
+    received.extend(last);
+    let reply = ["session_opened", "solution", "costs_accepted", "convergence_signal", "end"];
+    received.retain(|frame| reply.iter().any(|name| frame["type"] == *name));
+    let fields = ["type", "system_version", "x", "updates", "converged", "reason"];
+    received.iter().map(|frame| fields.map(|name| frame[name].clone()).into()).collect()
 }
 
 /// The frames up to one of this type, without what depends on chance or on a clock.
 async fn read_until(frames: &mut FrameReceiver, last: &str) -> Vec<Value> {
-    let mut read: Vec<Value> = vec![];
-    while read.iter().all(|frame| frame["type"] != last) {
+    let mut received: Vec<Value> = vec![];
+    while received.iter().all(|frame| frame["type"] != last) {
         for frame in frames.next().await.expect("the stream goes on").frames() {
             let mut text = vec![];
             write_frame(&mut text, frame);
-            let mut members: serde_json::Map<_, _> = serde_json::from_slice(&text).unwrap();
-            members.retain(|name, _| {
+            let mut fields: serde_json::Map<_, _> = serde_json::from_slice(&text).unwrap();
+            fields.retain(|name, _| {
                 !["session_id", "timestamp", "_ms", "performance"]
                     .iter()
-                    .any(|end| name.ends_with(end))
+                    .any(|suffix| name.ends_with(suffix))
             });
-            read.push(members.into());
+            received.push(fields.into());
         }
     }
-    read
+    received
 }
 
-fn real_node(redis: &Redis) -> (Node, Running) {
+fn real_node(redis: &Redis) -> (Node, RunningServer) {
     let socket = bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = socket.local_addr().unwrap().as_socket().unwrap();
     let links = Arc::new(TlsLinks::generate());
     let (host, key, lease) = (String::new(), links.key(), Duration::from_secs(10));
-    let member = Member { address, is_encrypted: false, host, run: 1, key, lease };
-    let storage = Box::new(RedisStorage::open(&redis.address(), HOUR, member).unwrap());
+    let identity = NodeIdentity { address, is_encrypted: false, host, run: 1, key, lease };
+    let storage = Box::new(RedisStorage::open(&redis.address(), HOUR, identity).unwrap());
     let config = NodeConfig::for_cores(2);
     let node =
         Node::launch_with(&config, NodeId(0), Some(storage), Some(links.clone()), None, None);
     let http = HttpConfig { links: Some(links), ..HttpConfig::new(address, 1) };
-    (node.clone(), serve_at(socket, &http, node).unwrap())
+    (node.clone(), serve_on_socket(socket, &http, node).unwrap())
 }
 
 #[test]
-fn the_same_conversation_gives_the_same_frames_over_simulated_and_real_links() {
-    let calm = Scenario { nodes: 2, faults: vec![], ..Scenario::from_yaml(HEARTBEATS).unwrap() };
-    let simulated = world::visit(&calm, 1, converse);
+fn simulated_and_real_links_deliver_the_same_frames() {
+    let fault_free =
+        Scenario { nodes: 2, faults: vec![], ..Scenario::from_yaml(HEARTBEATS).unwrap() };
+    let simulated = runner::with_nodes(&fault_free, 1, run_workload);
     let redis = Redis::start();
     let real = actix::System::new().block_on(async {
         let (nodes, servers): (Vec<_>, Vec<_>) = (0..2).map(|_| real_node(&redis)).unzip();
-        let read = converse(nodes).await;
+        let received = run_workload(nodes).await;
         for server in servers {
             server.drain().await.unwrap();
         }
-        read
+        received
     });
     for (real, simulated) in real.iter().zip(&simulated) {
         assert_eq!(real, simulated);

@@ -8,85 +8,85 @@ use weir::protocol::frame::FrameBody;
 use weir::runtime::event::Event;
 use weir::runtime::moment::Moment;
 use weir::runtime::recorder::Record;
+use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
-use weir::simulation::trace::Line;
-use weir::simulation::world;
+use weir::simulation::trace::TraceEntry;
 
 use super::{SWARM_DAY, SWARM_OWNERS, run};
 use crate::sweep::sample_or_full;
 
 fn check_sweep(text: &str, seeds: u64) {
     let scenario = Scenario::from_yaml(text).unwrap();
-    let (mut struck, mut looked_at) = (BTreeSet::new(), BTreeSet::new());
+    let (mut injected, mut checked) = (BTreeSet::new(), BTreeSet::new());
     for seed in 1..=seeds {
-        let outcome = world::run(&scenario, seed).unwrap();
+        let outcome = runner::run(&scenario, seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
-        struck.extend(outcome.faults.into_keys());
-        looked_at.extend(outcome.findings.looks.into_keys());
+        injected.extend(outcome.faults.into_keys());
+        checked.extend(outcome.findings.check_counts.into_keys());
     }
-    assert_eq!(struck, scenario.fault_kinds(), "what never strikes is not judged");
+    assert_eq!(injected, scenario.fault_kinds(), "what never strikes is not judged");
     for invariant in [
         Invariant::SessionsHaveOneOwner,
-        Invariant::ClocksDecideNothing,
+        Invariant::ClockSkewIsSafe,
         Invariant::MinoritiesAreSilent,
-        Invariant::StreamsGoOn,
+        Invariant::StreamsContinue,
         Invariant::RequestsTakeOneHop,
     ] {
-        assert!(looked_at.contains(&invariant), "{invariant}");
+        assert!(checked.contains(&invariant), "{invariant}");
     }
 }
 
 #[test]
-fn whatever_befalls_a_swarm_what_must_hold_does() {
+fn cluster_invariants_hold_under_random_faults() {
     check_sweep(SWARM_OWNERS, sample_or_full(30, 100));
 }
 
 #[test]
-fn whichever_node_is_asked_what_must_hold_does() {
+fn cluster_invariants_hold_for_requests_at_any_node() {
     check_sweep(SWARM_DAY, 48);
 }
 
 #[test]
-fn sessions_that_outgrow_their_nodes_go_on_under_faults_without_going_back_and_forth() {
-    let mut parked = 0;
+fn growing_sessions_survive_faults_without_thrashing() {
+    let mut total_evictions = 0;
     for seed in (1..=30).chain([196, 389]) {
         let outcome = run(include_str!("../../../scenarios/crowded_nodes.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
-        let left = outcome.trace.matches("session_evicted").count();
-        assert!(left < 10, "seed {seed}: {left}");
-        parked += left;
+        let evictions = outcome.trace.matches("session_evicted").count();
+        assert!(evictions < 10, "seed {seed}: {evictions}");
+        total_evictions += evictions;
     }
-    assert!(parked >= 20, "{parked}");
+    assert!(total_evictions >= 20, "{total_evictions}");
 }
 
 #[test]
-fn the_seed_decides_how_many_nodes_there_are() {
+fn seed_determines_node_count() {
     let scenario = Scenario::from_yaml(SWARM_DAY).unwrap();
-    let counts: BTreeSet<u16> = (1..=48).map(|seed| scenario.drawn(seed).nodes).collect();
+    let counts: BTreeSet<u16> = (1..=48).map(|seed| scenario.instantiate(seed).nodes).collect();
     assert_eq!(counts, (3..=7).collect());
 }
 
 /// The smallest worlds in which something did not hold once, with their seeds.
 #[test]
-fn what_failed_once_holds() {
-    for (seed, world) in [
-        (757, include_str!("../cases/worlds/store-away-twice-757.yaml")),
-        (825, include_str!("../cases/worlds/back-after-all-was-lost-825.yaml")),
-        (1367, include_str!("../cases/worlds/death-while-writing-again-1367.yaml")),
-        (1038, include_str!("../cases/worlds/latest-life-is-forgotten-1038.yaml")),
-        (817, include_str!("../cases/worlds/back-at-a-former-owner-817.yaml")),
-        (5303, include_str!("../cases/worlds/back-at-a-draining-owner-5303.yaml")),
-        (3020, include_str!("../cases/worlds/drain-after-a-loss-3020.yaml")),
-        (3754, include_str!("../cases/worlds/owner-is-back-before-the-denial-3754.yaml")),
-        (714, include_str!("../cases/worlds/retry-holds-up-commits-714.yaml")),
+fn regression_scenarios_pass() {
+    for (seed, text) in [
+        (757, include_str!("../cases/simulations/store-away-twice-757.yaml")),
+        (825, include_str!("../cases/simulations/back-after-all-was-lost-825.yaml")),
+        (1367, include_str!("../cases/simulations/death-while-writing-again-1367.yaml")),
+        (1038, include_str!("../cases/simulations/latest-life-is-forgotten-1038.yaml")),
+        (817, include_str!("../cases/simulations/back-at-a-former-owner-817.yaml")),
+        (5303, include_str!("../cases/simulations/back-at-a-draining-owner-5303.yaml")),
+        (3020, include_str!("../cases/simulations/drain-after-a-loss-3020.yaml")),
+        (3754, include_str!("../cases/simulations/owner-is-back-before-the-denial-3754.yaml")),
+        (714, include_str!("../cases/simulations/retry-holds-up-commits-714.yaml")),
     ] {
-        let outcome = world::run(&Scenario::from_yaml(world).unwrap(), seed).unwrap();
+        let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
     }
 }
 
 /// Three nodes, and one of them stays dead until the client is done.
-fn death(kind: &str, at_ms: u64) -> String {
+fn node_failure_scenario(kind: &str, at_ms: u64) -> String {
     let sessions = "sessions:
   - name: grid
     system: { kind: resistor_grid, side: 6 }
@@ -103,41 +103,41 @@ fn death(kind: &str, at_ms: u64) -> String {
 /// The client has its next frame within `limit`, whenever its node dies.
 fn check_failover(kind: &str, times_ms: impl Iterator<Item = u64>, limit: Duration) {
     for at_ms in times_ms {
-        let outcome = run(&death(kind, at_ms), at_ms);
+        let outcome = run(&node_failure_scenario(kind, at_ms), at_ms);
         assert_eq!(outcome.findings.violations, [], "at {at_ms} ms");
-        let died = Moment::default().after(Duration::from_millis(at_ms));
+        let failed_at = Moment::default().after(Duration::from_millis(at_ms));
         let frames = outcome.trace.frames_of("grid");
         let mut restored = frames.filter(|(_, frame)| matches!(frame.body, FrameBody::Restored(_)));
-        let waited = restored.next().expect("the client comes back").0.since(died);
+        let waited = restored.next().expect("the client comes back").0.since(failed_at);
         assert!(waited < limit, "at {at_ms} ms: {waited:?}");
     }
 }
 
 #[test]
-fn a_session_goes_on_at_another_node_as_soon_as_the_lease_of_its_own_has_run_out() {
+fn session_fails_over_when_lease_expires() {
     let times_ms = (11..=510).step_by(sample_or_full(7, 1));
     check_failover("power_loss", times_ms, Duration::from_millis(400));
 }
 
 /// During its own first lease no node takes anything over.
 #[test]
-fn a_session_goes_on_long_before_that_where_the_port_of_its_node_refuses() {
+fn session_fails_over_early_on_connection_refused() {
     check_failover("crash", (310..=510).step_by(10), Duration::from_millis(50));
 }
 
 /// Otherwise they would refuse each other's links if the store failed soon after a start.
 #[test]
-fn nodes_know_each_other_long_before_they_renew_their_leases() {
-    let outcome = run(&death("crash", 500), 1);
-    let soon = Moment::default().after(Duration::from_millis(20));
-    let found = outcome.trace.all().iter().filter(|line| {
-        matches!(line, Line::Event(Record { event: Event::PeerFound { .. }, .. }))
-            && line.at() < soon
+fn peers_are_discovered_before_first_lease_renewal() {
+    let outcome = run(&node_failure_scenario("crash", 500), 1);
+    let deadline = Moment::default().after(Duration::from_millis(20));
+    let found = outcome.trace.entries().iter().filter(|line| {
+        matches!(line, TraceEntry::Event(Record { event: Event::PeerFound { .. }, .. }))
+            && line.at() < deadline
     });
     assert_eq!(found.count(), 3 * 2, "{}", outcome.trace);
 }
 
-const WRONG_NODE: &str = "
+const RELAYED_UPDATES: &str = "
 name: updates at the wrong node
 time_limit: 10 s
 nodes: 3
@@ -152,19 +152,26 @@ sessions:
 
 /// Plan 7.1.
 #[test]
-fn ninety_nine_of_a_hundred_updates_at_the_wrong_node_are_answered_within_two_milliseconds() {
-    let outcome = run(WRONG_NODE, 1);
+fn relayed_update_p99_latency_is_within_2_ms() {
+    let outcome = run(RELAYED_UPDATES, 1);
     assert_eq!(outcome.findings.violations, []);
-    let (mut sent, mut waits) = (Moment::default().after(Duration::from_millis(100)), vec![]);
-    for line in outcome.trace.all() {
-        if matches!(line, Line::Note { what, .. } if what.contains("counts from")) {
-            waits.push(line.at().since(sent));
-            sent = line.at().after(Duration::from_millis(1));
+    let (mut sent_at, mut latencies) =
+        (Moment::default().after(Duration::from_millis(100)), vec![]);
+    for line in outcome.trace.entries() {
+        if matches!(line, TraceEntry::Note { message, .. } if message.contains("counts from")) {
+            latencies.push(line.at().since(sent_at));
+            sent_at = line.at().after(Duration::from_millis(1));
         }
     }
-    waits.sort();
-    assert_eq!(waits.len(), 300);
-    println!("median {:?}, 99 % {:?}, longest {:?}", waits[150], waits[296], waits[299]);
-    assert!(waits[0] >= Duration::from_micros(400), "each crosses the link twice: {waits:?}");
-    assert!(waits[296] <= Duration::from_millis(2), "{waits:?}");
+    latencies.sort();
+    assert_eq!(latencies.len(), 300);
+    println!(
+        "median {:?}, 99 % {:?}, longest {:?}",
+        latencies[150], latencies[296], latencies[299]
+    );
+    assert!(
+        latencies[0] >= Duration::from_micros(400),
+        "each crosses the link twice: {latencies:?}"
+    );
+    assert!(latencies[296] <= Duration::from_millis(2), "{latencies:?}");
 }

@@ -3,30 +3,30 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use weir::http::router::DOCUMENT;
+use weir::http::router::OPENAPI_DOCUMENT;
 use weir::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
-use weir::policy::correcting::{Cause, DriftKind};
+use weir::policy::correction::{Cause, DriftKind};
 use weir::policy::verification::{Claim, Verdict};
-use weir::protocol::announcement::Announcement;
 use weir::protocol::certification::SwarmConsensus;
 use weir::protocol::frame::{
-    ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionCause, CorrectionEffect,
-    CorrectionMade, CostsAccepted, DurabilityChanged, End, EndReason, EngineUpdate, Frame,
-    FrameBody, Gap, Heartbeat, IterationUpdate, LastCheck, LiveUpdate, MethodChanged, Performance,
-    Prepared, Restored, SessionOpened, SettledVersion, Solution, StreamError, XPartial,
+    ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied, CorrectionCause,
+    CorrectionEffect, CostsAccepted, DurabilityChanged, End, EndReason, Frame, FrameBody, Gap,
+    Heartbeat, IterationUpdate, LastVerification, LiveStatus, MethodChanged, Performance, Prepared,
+    Restored, SessionOpened, SettledVersion, Solution, StrategyStats, StreamError, XPartial,
 };
-use weir::protocol::frame_text::{FrameText, shared_text};
+use weir::protocol::frame_encoder::{FrameEncoder, shared_text};
 use weir::protocol::ndjson;
 use weir::protocol::problem::ProblemKind;
+use weir::protocol::published_frames::PublishedFrames;
 use weir::protocol::stream_format::StreamFormat;
 use weir::protocol::timestamp::Timestamp;
 use weir::protocol::verification::VerificationResult;
 use weir::protocol::warning::Warning;
-use weir::swarm::message::{Answer, CallId, Message};
+use weir::swarm::message::{CallId, Message, Response};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Correction, EngineName, LinearSystem, MatrixArrays, Probed};
+use weir_solver::advanced::{Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
 use weir_solver::{
-    Accuracy, BoundKind, Freedom, MethodName, PreconditionerName, StatedBound, Undetermined,
+    Accuracy, BoundKind, ErrorBound, Freedom, MethodName, PreconditionerName, Undetermined,
 };
 
 use crate::http::contract::check_frame;
@@ -45,7 +45,7 @@ fn opened() -> FrameBody {
     let arrays = MatrixArrays::Dense { values: vec![4.0, 1.0, 0.0, 3.0] };
     let system = LinearSystem::assemble(2, 2, arrays, vec![1.0, 2.0]).unwrap();
     FrameBody::SessionOpened(Box::new(SessionOpened {
-        analysis: Arc::new(Analysis::of(&system)),
+        analysis: Arc::new(Analysis::new(&system)),
         method_requested: MethodName::Hybrid,
         method: MethodName::Bicgstab,
         preconditioner: PreconditionerName::Ilu,
@@ -67,7 +67,7 @@ pub fn update(entries: u32) -> FrameBody {
         x_partial: XPartial {
             indices: (0..entries).map(|index| 613 * index).collect(),
             values: (0..entries).map(|index| 1.0 / f64::from(index + 3)).collect(),
-            before: vec![0.0; entries as usize],
+            previous: vec![0.0; entries as usize],
         },
         residual_norm: 0.001,
         relative_residual: 4.4e-4,
@@ -87,22 +87,22 @@ pub fn update(entries: u32) -> FrameBody {
 fn live_update() -> FrameBody {
     let FrameBody::IterationUpdate(update) = update(1) else { unreachable!() };
     FrameBody::IterationUpdate(Box::new(IterationUpdate {
-        live: Some(LiveUpdate {
+        live: Some(LiveStatus {
             converged: false,
             settled: Some(SettledVersion { version: SystemVersion(41), residual_norm: 2.5e-9 }),
-            strategy: Some(EngineUpdate {
-                name: EngineName::Relaxation,
+            strategy: Some(StrategyStats {
+                name: Strategy::Relaxation,
                 predicted_ms: 0.1,
                 elapsed_ms: 0.12,
                 touched_entries: 7_683,
             }),
-            error_bound: StatedBound {
+            error_bound: ErrorBound {
                 kind: BoundKind::Proven,
                 absolute: 3e-9,
                 relative: Some(1e-9),
             },
         }),
-        verification: Some(LastCheck {
+        verification: Some(LastVerification {
             verified: false,
             score: 0.999,
             checked_version: SystemVersion(40),
@@ -116,16 +116,16 @@ pub fn verification_result() -> VerificationResult {
     let (tolerance, x_max) = (1e-5, 1.0);
     let claim =
         Claim { order: 1_000, residual_threshold: 1e-6, tolerance, x_max, is_settled: true };
-    let seen = |row| {
+    let probe = |row| {
         let (residual, is_tracked) = match row {
             3 => (1e-7, true),
             5 => (-2e-6, false),
             _ => (0.0, true),
         };
-        let (size, rhs, norm, entries) = (1.0, 1.0, 1.0, 5);
-        Probed { row, residual, size, rhs, norm, entries, is_tracked, is_intact: true }
+        let (magnitude, rhs, norm, entries) = (1.0, 1.0, 1.0, 5);
+        RowProbe { row, residual, magnitude, rhs, norm, entries, is_tracked, is_intact: true }
     };
-    let verdict = Verdict::of(&claim, &[vec![3, 8], vec![5]], seen);
+    let verdict = Verdict::from_probes(&claim, &[vec![3, 8], vec![5]], probe);
     VerificationResult {
         correction_applied: true,
         verification_time_ms: 0.25,
@@ -160,7 +160,7 @@ fn bodies() -> Vec<FrameBody> {
             reason: "pᵀ A p = -1".into(),
             residual_norm: Some(1e-3),
         }),
-        FrameBody::Correction(Box::new(CorrectionMade {
+        FrameBody::Correction(Box::new(CorrectionApplied {
             iteration: 44,
             cause: CorrectionCause { kind: Cause::Drift(DriftKind::Trend), severity: Some(0.13) },
             action: Correction::Damp,
@@ -242,7 +242,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
         excess: 0.0,
     };
     let accuracy = Accuracy {
-        error_bound: StatedBound { kind: BoundKind::Estimated, absolute: 0.5, relative: None },
+        error_bound: ErrorBound { kind: BoundKind::Estimated, absolute: 0.5, relative: None },
         accuracy_warning: Some("no digit of x is certain".into()),
         rounding_limited: true,
         undetermined: vec![undetermined],
@@ -264,11 +264,11 @@ fn unusual_bodies() -> Vec<FrameBody> {
             convergence_rate: None,
             skipped: 2,
             withheld: 5,
-            live: Some(LiveUpdate {
+            live: Some(LiveStatus {
                 converged: false,
                 settled: None,
                 strategy: None,
-                error_bound: StatedBound::NONE,
+                error_bound: ErrorBound::NONE,
             }),
             swarm_consensus: Some(SwarmConsensus {
                 participating_nodes: 4,
@@ -277,7 +277,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             }),
             ..*update
         })),
-        FrameBody::Correction(Box::new(CorrectionMade {
+        FrameBody::Correction(Box::new(CorrectionApplied {
             iteration: 44,
             cause: CorrectionCause { kind: Cause::Divergence, severity: None },
             action: Correction::SwitchMethod,
@@ -306,7 +306,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             skipped: 2,
         }),
         FrameBody::Solution(solution(accuracy)),
-        FrameBody::Snapshot(solution(Accuracy::of_bound(StatedBound::NONE))),
+        FrameBody::Snapshot(solution(Accuracy::from_bound(ErrorBound::NONE))),
         FrameBody::Durability(DurabilityChanged {
             durable: false,
             detail: Some("the disk is full".into()),
@@ -354,8 +354,9 @@ fn every_frame_is_one_line_of_json() {
         types.insert(value["type"].to_string());
         lines.push_str(&without_analysis(text, &value));
     }
-    let described = DOCUMENT["components"]["schemas"]["Frame"]["oneOf"].as_array().unwrap();
-    assert_eq!(types.len(), described.len(), "every frame type has an example");
+    let documented =
+        OPENAPI_DOCUMENT["components"]["schemas"]["Frame"]["oneOf"].as_array().unwrap();
+    assert_eq!(types.len(), documented.len(), "every frame type has an example");
     insta::assert_snapshot!(lines);
 }
 
@@ -381,7 +382,7 @@ fn hand_written_updates_equal_the_derived_form() {
     for body in all_bodies() {
         let FrameBody::IterationUpdate(mut update) = body.clone() else { continue };
         // Only other nodes get this field.
-        update.x_partial.before.clear();
+        update.x_partial.previous.clear();
         let derived = serde_json::to_string(&update).unwrap();
         let line = String::from_utf8(line(&frame(1, body))).unwrap();
         let (_envelope, fields) = line.trim_end().split_once(r#""system_version":0,"#).unwrap();
@@ -394,13 +395,13 @@ fn hand_written_updates_equal_the_derived_form() {
 #[test]
 fn frames_written_in_chunks_equal_the_whole_line() {
     for body in all_bodies() {
-        let chunks = pieces(body.clone(), StreamFormat::Ndjson, 1);
+        let chunks = encode_chunks(body.clone(), StreamFormat::Ndjson, 1);
         assert_eq!(chunks.concat(), line(&frame(7, body)));
     }
 }
 
 #[test]
-fn numbers_on_the_wire_are_the_numbers_sent() {
+fn floats_round_trip_exactly() {
     let line = line(&frame(1, update(64)));
     let value: serde_json::Value = serde_json::from_slice(&line).unwrap();
     let values: Vec<f64> = serde_json::from_value(value["x_partial"]["values"].clone()).unwrap();
@@ -409,26 +410,26 @@ fn numbers_on_the_wire_are_the_numbers_sent() {
 }
 
 /// The text of a frame in pieces of about `piece` bytes.
-fn pieces(body: FrameBody, format: StreamFormat, piece: usize) -> Vec<Vec<u8>> {
-    let mut text = FrameText::new(Arc::new(frame(7, body)), format);
-    let mut pieces = Vec::new();
+fn encode_chunks(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<Vec<u8>> {
+    let mut encoder = FrameEncoder::new(Arc::new(frame(7, body)), format);
+    let mut encode_chunks = Vec::new();
     loop {
         let mut out = Vec::new();
-        let done = text.append(&mut out, piece);
-        pieces.push(out);
+        let done = encoder.append(&mut out, chunk_bytes);
+        encode_chunks.push(out);
         if done {
-            return pieces;
+            return encode_chunks;
         }
     }
 }
 
 /// The text of a frame, taken in such pieces.
-fn text(body: FrameBody, format: StreamFormat, piece: usize) -> Vec<u8> {
-    let pieces = pieces(body, format, piece);
-    for out in &pieces {
-        assert!(out.len() < piece + 64 || out.len() < 2_000, "a piece stays near its size");
+fn encode(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<u8> {
+    let chunks = encode_chunks(body, format, chunk_bytes);
+    for out in &chunks {
+        assert!(out.len() < chunk_bytes + 64 || out.len() < 2_000, "a piece stays near its size");
     }
-    pieces.concat()
+    chunks.concat()
 }
 
 fn solution(entries: u32) -> FrameBody {
@@ -444,64 +445,64 @@ fn solution(entries: u32) -> FrameBody {
 }
 
 #[test]
-fn what_is_announced_together_is_the_text_of_its_frames() {
+fn published_batch_is_the_concatenation_of_its_frames() {
     let bodies = || [update(3), update(700), bodies().pop().unwrap(), update(0)];
-    let together = Announcement::new(bodies().map(|body| Arc::new(frame(7, body))).to_vec());
+    let batch = PublishedFrames::new(bodies().map(|body| Arc::new(frame(7, body))).to_vec());
     for format in [StreamFormat::Ndjson, StreamFormat::Sse, StreamFormat::Messages] {
-        let expected = bodies().map(|body| text(body, format, 1 << 20)).concat();
-        assert_eq!(shared_text(&together, format).unwrap(), &expected, "{format:?}");
+        let expected = bodies().map(|body| encode(body, format, 1 << 20)).concat();
+        assert_eq!(shared_text(&batch, format).unwrap(), &expected, "{format:?}");
     }
 }
 
 #[test]
-fn a_long_solution_is_rendered_in_pieces_without_a_seam() {
+fn chunked_solution_equals_the_whole_line() {
     for entries in [0, 1, 2, 5_000] {
         let whole = line(&frame(7, solution(entries)));
-        for piece in [1, 100, 16_384, 10_000_000] {
-            assert_eq!(text(solution(entries), StreamFormat::Ndjson, piece), whole);
+        for chunk_bytes in [1, 100, 16_384, 10_000_000] {
+            assert_eq!(encode(solution(entries), StreamFormat::Ndjson, chunk_bytes), whole);
         }
     }
 }
 
 #[test]
-fn an_update_of_many_entries_is_rendered_in_pieces_without_a_seam() {
+fn chunked_update_equals_the_whole_line() {
     for entries in [0, 1, 2_048, 2_049, 5_000] {
         let whole = line(&frame(7, update(entries)));
-        for piece in [1, 100, 16_384, 10_000_000] {
-            let pieces = pieces(update(entries), StreamFormat::Ndjson, piece);
-            assert!(pieces.concat() == whole, "{entries} entries by {piece} bytes");
-            let is_cut = entries > 2_048 && piece < whole.len();
-            assert_eq!(pieces.len() > 1, is_cut, "{entries} entries by {piece} bytes");
+        for chunk_bytes in [1, 100, 16_384, 10_000_000] {
+            let chunks = encode_chunks(update(entries), StreamFormat::Ndjson, chunk_bytes);
+            assert!(chunks.concat() == whole, "{entries} entries by {chunk_bytes} bytes");
+            let is_split = entries > 2_048 && chunk_bytes < whole.len();
+            assert_eq!(chunks.len() > 1, is_split, "{entries} entries by {chunk_bytes} bytes");
         }
     }
 }
 
 #[test]
-fn an_event_of_many_entries_has_its_head_and_its_end_once() {
+fn chunked_sse_event_has_one_header_and_terminator() {
     let line = line(&frame(7, update(5_000)));
-    let event = String::from_utf8(text(update(5_000), StreamFormat::Sse, 16_384)).unwrap();
-    let (head, data) = event.split_once("data: ").unwrap();
-    assert_eq!(head.lines().count(), 2, "{head}");
+    let event = String::from_utf8(encode(update(5_000), StreamFormat::Sse, 16_384)).unwrap();
+    let (header, data) = event.split_once("data: ").unwrap();
+    assert_eq!(header.lines().count(), 2, "{header}");
     assert_eq!(data.as_bytes(), [&line[..], b"\n"].concat());
 }
 
 #[test]
-fn no_piece_of_a_million_entries_is_longer_than_a_chunk() {
-    let pieces = pieces(update(1_000_000), StreamFormat::Ndjson, 16_384);
-    let longest = pieces.iter().map(Vec::len).max().unwrap();
+fn million_entry_update_respects_chunk_size() {
+    let chunks = encode_chunks(update(1_000_000), StreamFormat::Ndjson, 16_384);
+    let longest = chunks.iter().map(Vec::len).max().unwrap();
     assert!(longest < 16_384 + 512, "{longest} bytes in one piece");
-    let value: serde_json::Value = serde_json::from_slice(&pieces.concat()).unwrap();
+    let value: serde_json::Value = serde_json::from_slice(&chunks.concat()).unwrap();
     assert_eq!(value["x_partial"]["indices"].as_array().unwrap().len(), 1_000_000);
     assert_eq!(value["x_partial"]["values"][999_999], 1.0 / 1_000_002.0);
     assert_eq!(value["performance"]["flops"], 1_500_000);
 }
 
 #[test]
-fn an_event_carries_the_line_with_its_name_and_an_id_of_its_own() {
+fn sse_event_has_name_id_and_data() {
     for body in [update(2), solution(3)] {
         let name = body.type_name();
         let line = line(&frame(7, body.clone()));
-        let event = String::from_utf8(text(body, StreamFormat::Sse, 100)).unwrap();
+        let event = String::from_utf8(encode(body, StreamFormat::Sse, 100)).unwrap();
         let expected = format!(
             "event: {name}\nid: 01234567-89ab-4def-8123-456789abcdef:7\ndata: {}\n",
             std::str::from_utf8(&line).unwrap()
@@ -511,9 +512,9 @@ fn an_event_carries_the_line_with_its_name_and_an_id_of_its_own() {
 }
 
 #[test]
-fn every_frame_arrives_at_another_node_as_it_was() {
+fn every_frame_round_trips_between_nodes() {
     for body in all_bodies() {
-        let sent = Message::Reply(CallId(1), Ok(Answer::Frames(vec![Arc::new(frame(7, body))])));
+        let sent = Message::Reply(CallId(1), Ok(Response::Frames(vec![Arc::new(frame(7, body))])));
         assert_eq!(Message::from_bytes(&sent.to_bytes(usize::MAX).unwrap()), Ok(sent));
     }
 }

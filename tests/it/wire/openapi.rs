@@ -1,20 +1,20 @@
 //! Snapshots of the OpenAPI document as outlines, with one line per parameter, response and field.
 
 use serde_json::Value;
-use weir::http::router::DOCUMENT;
+use weir::http::router::OPENAPI_DOCUMENT;
 
 #[test]
 fn operations() {
     let mut lines = vec![];
-    for (path, methods) in fields(&DOCUMENT["paths"]) {
+    for (path, methods) in fields(&OPENAPI_DOCUMENT["paths"]) {
         for (method, operation) in fields(methods) {
             let head =
                 without(operation, &["parameters", "requestBody", "responses", "x-position"]);
             lines.push(format!("\n{} {path} {}", method.to_uppercase(), compact(&head)));
             for parameter in operation["parameters"].as_array().into_iter().flatten() {
-                let (place, name) = (compact(&parameter["in"]), compact(&parameter["name"]));
+                let (location, name) = (compact(&parameter["in"]), compact(&parameter["name"]));
                 let rest = compact(&without(parameter, &["in", "name"]));
-                lines.push(format!("  {place} {name}: {rest}"));
+                lines.push(format!("  {location} {name}: {rest}"));
             }
             for (media_type, body) in fields(&operation["requestBody"]["content"]) {
                 lines.push(format!("  body {media_type}: {}", compact(body)));
@@ -30,7 +30,7 @@ fn operations() {
 #[test]
 fn schemas() {
     let mut lines = vec![];
-    for (name, schema) in fields(&DOCUMENT["components"]["schemas"]) {
+    for (name, schema) in fields(&OPENAPI_DOCUMENT["components"]["schemas"]) {
         let head = without(schema, &["properties", "required", "discriminator"]);
         lines.push(format!("\n{name} {}", compact(&head)));
         for (field, property) in fields(&schema["properties"]) {

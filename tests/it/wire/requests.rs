@@ -3,12 +3,12 @@
 use proptest::prelude::*;
 use weir::protocol::problem::{Problem, ProblemKind};
 use weir::protocol::solve::SolveRequest;
-use weir::session::opening::PreparedSession;
+use weir::session::prepared::PreparedSession;
 use weir_solver::advanced::MatrixArrays;
 use weir_solver::{MethodName, PreconditionerName, Solver};
 
 /// The plan's example 9.1, word for word.
-const PLAN_9_1: &str = r#"{
+const INVALID_EXAMPLE: &str = r#"{
 "matrix": {
 "rows": 1000,
 "cols": 1000,
@@ -28,7 +28,7 @@ const PLAN_9_1: &str = r#"{
 }"#;
 
 /// Example 9.1 made a system; with every member of the plan's 2.1.
-const PLAN_2_1: &str = r#"{
+const FULL_EXAMPLE: &str = r#"{
 "type": "solve_request",
 "session_id": "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11",
 "matrix": {
@@ -56,32 +56,32 @@ const PLAN_2_1: &str = r#"{
 }
 }"#;
 
-fn prepared(body: &str) -> Result<PreparedSession, Problem> {
+fn prepare(body: &str) -> Result<PreparedSession, Problem> {
     SolveRequest::from_json(body.as_bytes())?.assemble()?.try_into()
 }
 
 fn problem(body: &str) -> Problem {
-    match prepared(body) {
+    match prepare(body) {
         Ok(_) => panic!("accepted: {body}"),
         Err(problem) => problem,
     }
 }
 
-fn solved(mut solver: Solver) -> Vec<f64> {
+fn solve(mut solver: Solver) -> Vec<f64> {
     solver.settle().unwrap();
     solver.x()
 }
 
 #[test]
-fn the_plans_example_is_answered_with_each_of_its_faults() {
-    let problem = problem(PLAN_9_1);
+fn invalid_example_reports_every_error() {
+    let problem = problem(INVALID_EXAMPLE);
     assert_eq!(problem.kind, ProblemKind::InvalidSystem);
     insta::assert_snapshot!(pretty(&problem));
 }
 
 #[test]
-fn the_plans_request_is_accepted_and_says_what_it_ignores() {
-    let session = prepared(PLAN_2_1).map_err(|problem| problem.detail).unwrap();
+fn full_example_is_accepted_with_warnings() {
+    let session = prepare(FULL_EXAMPLE).map_err(|problem| problem.detail).unwrap();
     let warnings: Vec<String> = session
         .warnings
         .iter()
@@ -92,7 +92,7 @@ fn the_plans_request_is_accepted_and_says_what_it_ignores() {
     let options = session.solver.options();
     assert_eq!(options.preconditioner, Some(PreconditionerName::Jacobi));
     assert_eq!((options.method, options.max_iterations), (MethodName::Hybrid, 10_000));
-    let x = solved(*session.solver);
+    let x = solve(*session.solver);
     for (found, expected) in x.iter().zip([2.5, 4.0, 3.5]) {
         assert!((found - expected).abs() < 1e-7, "{x:?}");
     }
@@ -104,12 +104,12 @@ fn pretty(problem: &Problem) -> String {
 }
 
 /// A request around `matrix` with a vector of two.
-fn of_matrix(matrix: &str) -> String {
+fn request_with_matrix(matrix: &str) -> String {
     format!(r#"{{"matrix": {matrix}, "vector": [1, 2]}}"#)
 }
 
 #[test]
-fn every_form_of_one_matrix_is_the_same_system() {
+fn every_matrix_format_yields_the_same_system() {
     let forms = [
         r#"[[4, 1], [0, 3]]"#,
         r#"{"data": [[4, 1], [0, 3]]}"#,
@@ -123,9 +123,11 @@ fn every_form_of_one_matrix_is_the_same_system() {
         r#"{"rows": 2, "cols": 2, "format": "coo",
             "data": {"values": [3, 1, 3, 1], "row_indices": [1, 0, 0, 0], "col_indices": [1, 1, 0, 0]}}"#,
     ];
-    let expected = prepared(&of_matrix(forms[0])).unwrap_or_else(|p| panic!("{}", p.detail));
+    let expected =
+        prepare(&request_with_matrix(forms[0])).unwrap_or_else(|p| panic!("{}", p.detail));
     for form in forms {
-        let session = prepared(&of_matrix(form)).unwrap_or_else(|p| panic!("{}", p.detail));
+        let session =
+            prepare(&request_with_matrix(form)).unwrap_or_else(|p| panic!("{}", p.detail));
         assert_eq!(session.solver.matrix(), expected.solver.matrix(), "{form}");
         assert_eq!(session.solver.rhs(), expected.solver.rhs(), "{form}");
         assert_eq!(session.warnings, [], "{form}");
@@ -133,57 +135,67 @@ fn every_form_of_one_matrix_is_the_same_system() {
 }
 
 /// The pointers of the faults of `body`.
-fn check(body: &str, kind: ProblemKind, pointers: &[&str]) {
+fn assert_problem(body: &str, kind: ProblemKind, pointers: &[&str]) {
     let problem = problem(body);
     let found: Vec<_> = problem.errors.iter().map(|entry| entry.pointer.as_str()).collect();
     assert_eq!((problem.kind, found.as_slice()), (kind, pointers), "{body}\n{}", pretty(&problem));
 }
 
 #[test]
-fn members_that_are_missing_or_of_the_wrong_type_are_all_named() {
+fn missing_and_mistyped_fields_are_all_reported() {
     use ProblemKind::InvalidRequest;
-    check("7", InvalidRequest, &[""]);
-    check("{}", InvalidRequest, &["/matrix", "/vector"]);
-    check(r#"{"matrix": 7, "vector": "b"}"#, InvalidRequest, &["/matrix", "/vector"]);
-    check(
+    assert_problem("7", InvalidRequest, &[""]);
+    assert_problem("{}", InvalidRequest, &["/matrix", "/vector"]);
+    assert_problem(r#"{"matrix": 7, "vector": "b"}"#, InvalidRequest, &["/matrix", "/vector"]);
+    assert_problem(
         r#"{"matrix": {"rows": "2", "cols": 2.5, "data": {"values": [1, null]}}, "vector": [1, true]}"#,
         InvalidRequest,
         &["/matrix/rows", "/matrix/cols", "/matrix/data/values/1", "/vector/1"],
     );
-    check(
-        &of_matrix(r#"{"data": {"values": [1]}}"#),
+    assert_problem(
+        &request_with_matrix(r#"{"data": {"values": [1]}}"#),
         InvalidRequest,
         &["/matrix/rows", "/matrix/cols"],
     );
-    check(&of_matrix(r#"{"rows": 2, "cols": 2}"#), InvalidRequest, &["/matrix/data/values"]);
-    check(&of_matrix("[]"), InvalidRequest, &["/matrix"]);
-    check(&of_matrix("[1, 2]"), InvalidRequest, &["/matrix"]);
-    check(&of_matrix("[[1, 2], [3]]"), InvalidRequest, &["/matrix/1"]);
-    check(&of_matrix(r#"[[1, 2], "x"]"#), InvalidRequest, &["/matrix/1"]);
-    check(
-        &of_matrix(r#"{"rows": 3, "cols": 2, "data": [[1, 2], [3, 4]]}"#),
+    assert_problem(
+        &request_with_matrix(r#"{"rows": 2, "cols": 2}"#),
+        InvalidRequest,
+        &["/matrix/data/values"],
+    );
+    assert_problem(&request_with_matrix("[]"), InvalidRequest, &["/matrix"]);
+    assert_problem(&request_with_matrix("[1, 2]"), InvalidRequest, &["/matrix"]);
+    assert_problem(&request_with_matrix("[[1, 2], [3]]"), InvalidRequest, &["/matrix/1"]);
+    assert_problem(&request_with_matrix(r#"[[1, 2], "x"]"#), InvalidRequest, &["/matrix/1"]);
+    assert_problem(
+        &request_with_matrix(r#"{"rows": 3, "cols": 2, "data": [[1, 2], [3, 4]]}"#),
         InvalidRequest,
         &["/matrix/rows"],
     );
-    check(
-        &of_matrix(r#"{"rows": 2, "cols": 2, "data": {"values": [1], "row_indices": [0]}}"#),
+    assert_problem(
+        &request_with_matrix(
+            r#"{"rows": 2, "cols": 2, "data": {"values": [1], "row_indices": [0]}}"#,
+        ),
         InvalidRequest,
         &["/matrix/data"],
     );
-    check(
-        &of_matrix(
+    assert_problem(
+        &request_with_matrix(
             r#"{"rows": 2, "cols": 2, "nnz": 5,
                 "data": {"values": [1, 1], "row_indices": [0, 1], "col_indices": [0, 4294967296]}}"#,
         ),
         InvalidRequest,
         &["/matrix/data/col_indices/1", "/matrix/nnz"],
     );
-    check(r#"{"matrix": [[1]], "matrix": [[1]], "vector": [1]}"#, InvalidRequest, &["/matrix"]);
+    assert_problem(
+        r#"{"matrix": [[1]], "matrix": [[1]], "vector": [1]}"#,
+        InvalidRequest,
+        &["/matrix"],
+    );
 }
 
 #[test]
-fn options_out_of_range_are_all_named() {
-    check(
+fn out_of_range_options_are_all_reported() {
+    assert_problem(
         r#"{"matrix": [[1]], "vector": [1], "method": "conjugate", "type": "cost_update", "options": {
             "tolerance": 0, "max_iterations": 0, "damping": 2, "restart": 1001, "sweep": 1,
             "preconditioner": "agm", "max_memory_bytes": 0, "time_budget_ms": 0, "max_x_partial_entries": -1,
@@ -209,9 +221,9 @@ fn options_out_of_range_are_all_named() {
 }
 
 #[test]
-fn a_misspelt_option_is_ignored_with_a_hint() {
+fn misspelled_option_is_ignored_with_a_hint() {
     let body = r#"{"matrix": [[1]], "vector": [1], "options": {"tolerence": 0.5, "colour": 1}}"#;
-    let session = prepared(body).unwrap_or_else(|p| panic!("{}", p.detail));
+    let session = prepare(body).unwrap_or_else(|p| panic!("{}", p.detail));
     let details: Vec<_> = session.warnings.iter().map(|w| w.detail.as_str()).collect();
     assert_eq!(
         details,
@@ -220,45 +232,53 @@ fn a_misspelt_option_is_ignored_with_a_hint() {
 }
 
 #[test]
-fn arrays_that_are_no_system_are_located() {
+fn invalid_system_errors_point_to_the_field() {
     use ProblemKind::InvalidSystem;
     let compressed = |values, row_indices, col_pointers| {
-        of_matrix(&format!(
+        request_with_matrix(&format!(
             r#"{{"rows": 2, "cols": 2, "data": {{"values": {values}, "row_indices": {row_indices},
                 "col_pointers": {col_pointers}}}}}"#
         ))
     };
-    check(
+    assert_problem(
         &compressed("[1, 1]", "[0, 2]", "[0, 1, 2]"),
         InvalidSystem,
         &["/matrix/data/row_indices/1"],
     );
-    check(
+    assert_problem(
         &compressed("[1, 1]", "[0, 1]", "[0, 1]"),
         InvalidSystem,
         &["/matrix/data/col_pointers", "/matrix/data/col_pointers/1"],
     );
-    check(&of_matrix("[[1, 2, 3], [3, 4, 5]]"), InvalidSystem, &["/matrix/cols"]);
-    check(&of_matrix("[[]]"), InvalidSystem, &["/matrix/cols", "/matrix/cols", "/vector"]);
-    check(r#"{"matrix": [[1, 0], [0, 1]], "vector": [1]}"#, InvalidSystem, &["/vector"]);
+    assert_problem(
+        &request_with_matrix("[[1, 2, 3], [3, 4, 5]]"),
+        InvalidSystem,
+        &["/matrix/cols"],
+    );
+    assert_problem(
+        &request_with_matrix("[[]]"),
+        InvalidSystem,
+        &["/matrix/cols", "/matrix/cols", "/vector"],
+    );
+    assert_problem(r#"{"matrix": [[1, 0], [0, 1]], "vector": [1]}"#, InvalidSystem, &["/vector"]);
 }
 
 #[test]
-fn a_method_that_must_fail_is_refused_with_a_way_out() {
+fn unsuitable_method_is_rejected_with_a_hint() {
     let problem = problem(r#"{"matrix": [[2, 1], [0, 2]], "vector": [1, 1], "method": "cg"}"#);
     assert_eq!(problem.kind, ProblemKind::UnsuitableMethod);
     assert!(problem.hint.is_some_and(|hint| hint.contains("hybrid")));
 }
 
 #[test]
-fn a_byte_order_mark_is_passed_over() {
+fn byte_order_mark_is_skipped() {
     let request =
         SolveRequest::from_json("\u{feff}{\"matrix\": [[2]], \"vector\": [4]}".as_bytes());
     assert_eq!(request.unwrap().vector, [4.0]);
 }
 
 #[test]
-fn texts_that_are_not_json_are_located() {
+fn malformed_json_errors_report_their_location() {
     let not_finite = problem(r#"{"matrix": [[NaN]], "vector": [1]}"#);
     assert_eq!(not_finite.kind, ProblemKind::MalformedBody);
     assert_eq!(not_finite.errors[0].pointer, "/matrix/0/0");
@@ -268,7 +288,7 @@ fn texts_that_are_not_json_are_located() {
     assert_eq!(not_utf8.detail, "the body is not UTF-8 from byte 7 on");
 }
 
-fn json_of(arrays: &MatrixArrays, order: usize) -> String {
+fn request_json(arrays: &MatrixArrays, order: usize) -> String {
     let data = match arrays {
         MatrixArrays::Coordinates { row_indices, col_indices, values } => serde_json::json!({
             "values": values, "row_indices": row_indices, "col_indices": col_indices,
@@ -281,7 +301,7 @@ fn json_of(arrays: &MatrixArrays, order: usize) -> String {
 
 proptest! {
     #[test]
-    fn what_is_sent_is_what_is_read(
+    fn coordinate_arrays_round_trip(
         entries in prop::collection::vec((0u32..9, 0u32..9, -1e300..1e300), 0..40)
     ) {
         let arrays = MatrixArrays::Coordinates {
@@ -289,29 +309,30 @@ proptest! {
             col_indices: entries.iter().map(|entry| entry.1).collect(),
             values: entries.iter().map(|entry| entry.2).collect(),
         };
-        let request = SolveRequest::from_json(json_of(&arrays, 9).as_bytes());
+        let request = SolveRequest::from_json(request_json(&arrays, 9).as_bytes());
         let request = request.map_err(|problem| TestCaseError::fail(problem.detail))?;
         prop_assert_eq!(&request.arrays, &arrays);
         prop_assert_eq!((request.rows, request.cols, request.vector.len()), (9, 9, 9));
     }
 
     #[test]
-    fn no_cut_of_a_request_is_a_panic(cut in 0usize..PLAN_2_1.len(), with in "\\PC{0,4}") {
-        let body = format!("{}{with}{}", &PLAN_2_1[..cut], &PLAN_2_1[(cut + 1).min(PLAN_2_1.len())..]);
-        let _ = prepared(&body);
+    fn mutated_request_never_panics(position in 0usize..FULL_EXAMPLE.len(), replacement in "\\PC{0,4}") {
+        let body = format!("{}{replacement}{}", &FULL_EXAMPLE[..position], &FULL_EXAMPLE[(position + 1).min(FULL_EXAMPLE.len())..]);
+        let _ = prepare(&body);
     }
 }
 
 #[test]
-fn any_topology_is_taken_as_a_mesh_with_a_warning() {
+fn other_topologies_fall_back_to_mesh_with_a_warning() {
     for (topology, warnings) in [("mesh", 0), ("ring", 1)] {
         let body = format!(
             r#"{{"matrix": [[1]], "vector": [1], "flow_nexus": {{"swarm_topology": "{topology}"}}}}"#
         );
-        let told = SolveRequest::from_json(body.as_bytes()).unwrap().warnings;
-        assert_eq!(told.len(), warnings);
+        let found = SolveRequest::from_json(body.as_bytes()).unwrap().warnings;
+        assert_eq!(found.len(), warnings);
         assert!(
-            told.iter()
+            found
+                .iter()
                 .all(|it| it.pointer == "/flow_nexus/swarm_topology"
                     && it.detail.contains("one hop"))
         );

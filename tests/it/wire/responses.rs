@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use weir::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
-use weir::policy::access::Right;
+use weir::policy::access::Permission;
 use weir::policy::durability::Persistence;
-use weir::protocol::certification::{Certification, Said, WitnessAnswer};
+use weir::protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
 use weir::protocol::costs::{
-    CostAcknowledgement, CostAcknowledgements, CostAnswer, Receipt, Tally, write_answer,
-    write_answers, write_end,
+    CostAcknowledgement, CostAcknowledgements, CostOutcome, OutcomeCounts, Receipt,
+    write_acknowledgement, write_acknowledgements, write_stream_end,
 };
-use weir::protocol::entries::{self, AnswerGround, EntriesAnswer, EntriesOptions};
+use weir::protocol::entries::{self, ComputedEntries, EntriesOptions, EntriesSource};
 use weir::protocol::json::to_vec;
-use weir::protocol::problem::{More, Problem, ProblemEntry, ProblemKind};
+use weir::protocol::problem::{Problem, ProblemEntry, ProblemExtensions, ProblemKind};
 use weir::protocol::timestamp::Timestamp;
-use weir::protocol::verification::VerifyAnswer;
+use weir::protocol::verification::VerifyResponse;
 use weir::protocol::warning::Warning;
 use weir_solver::advanced::entries::{
-    Accuracy, BoundKind, EntryAnswer, EntryEnd, EntryMethod, SetUp,
+    AccuracyTarget, BoundKind, EntryMethod, EntryOutcome, EntryResult, EntrySetup,
 };
 
 use crate::wire::frames::verification_result;
@@ -44,20 +44,23 @@ fn problems() {
         current: Some(2.0),
     };
     let bare_entry = ProblemEntry { expected: None, found: None, current: None, ..entry.clone() };
-    let stale = Problem::new(ProblemKind::StaleCosts, "4 errors").with_way_out("read again");
-    let more = More { violated_policies: vec!["key", "address"], ..More::default() };
-    let more = Some(Box::new(more));
+    let stale = Problem::new(ProblemKind::StaleCosts, "4 errors").with_hint("read again");
+    let extensions = ProblemExtensions {
+        violated_policies: vec!["key", "address"],
+        ..ProblemExtensions::default()
+    };
+    let extensions = Some(Box::new(extensions));
     let problems = [
         Problem { errors: vec![entry, bare_entry], errors_omitted: 2, ..stale },
-        Problem::forbidden(Right::Change),
-        Problem::unreachable("no response", "http://b:3000"),
-        Problem { more, ..Problem::new(ProblemKind::QuotaExceeded, "too many requests") },
+        Problem::forbidden(Permission::Change),
+        Problem::owner_unreachable("no response", "http://b:3000"),
+        Problem { extensions, ..Problem::new(ProblemKind::QuotaExceeded, "too many requests") },
     ];
     insta::assert_snapshot!(lines(problems.iter().map(Problem::to_json)));
 }
 
-fn cost_answers() -> Vec<(Receipt, CostAnswer)> {
-    let of_session = Receipt {
+fn cost_outcomes() -> Vec<(Receipt, CostOutcome)> {
+    let for_session = Receipt {
         session: Some(session()),
         key: Some(UpdateKey::Sequence(3)),
         settled: Some(true),
@@ -65,49 +68,53 @@ fn cost_answers() -> Vec<(Receipt, CostAnswer)> {
         ..Receipt::default()
     };
     let key = Some(UpdateKey::Id("a \"b\"".into()));
-    let of_feed = Receipt { feed: FeedName::new("prices"), key, ..Receipt::default() };
+    let for_feed = Receipt { feed: FeedName::new("prices"), key, ..Receipt::default() };
     let pending = Persistence::DurableWithin(Duration::from_millis(20));
-    let refusal = Problem::new(ProblemKind::NotLive, "the session is not live");
+    let problem = Problem::new(ProblemKind::NotLive, "the session is not live");
     vec![
-        (Receipt::default(), CostAnswer::Accepted(SystemVersion(5), None)),
-        (of_session, CostAnswer::Duplicate(SystemVersion(4), Some(Persistence::Durable))),
-        (of_feed.clone(), CostAnswer::Published(FeedPosition(9), Some(pending))),
-        (of_feed, CostAnswer::PublishedBefore(FeedPosition(8), Some(Persistence::NotDurable))),
-        (Receipt::default(), CostAnswer::Rejected(Box::new(refusal))),
+        (Receipt::default(), CostOutcome::Accepted(SystemVersion(5), None)),
+        (for_session, CostOutcome::Duplicate(SystemVersion(4), Some(Persistence::Durable))),
+        (for_feed.clone(), CostOutcome::Published(FeedPosition(9), Some(pending))),
+        (for_feed, CostOutcome::AlreadyPublished(FeedPosition(8), Some(Persistence::NotDurable))),
+        (Receipt::default(), CostOutcome::Rejected(Box::new(problem))),
     ]
 }
 
 #[test]
 fn acknowledgements() {
-    let (answers, mut text) = (cost_answers(), vec![]);
-    for (line, (receipt, answer)) in (1..).zip(&answers) {
-        write_answer(&mut text, Some(line), receipt, answer);
+    let (outcomes, mut text) = (cost_outcomes(), vec![]);
+    for (line, (receipt, outcome)) in (1..).zip(&outcomes) {
+        write_acknowledgement(&mut text, Some(line), receipt, outcome);
         text.push(b'\n');
     }
-    let tally = Tally { accepted: 2, duplicates: 2, rejected: 1 };
-    write_end(&mut text, tally, None);
-    write_end(&mut text, tally, Some(&Problem::new(ProblemKind::Draining, "shutting down")));
-    write_answers(&mut text, &answers[..2]);
+    let counts = OutcomeCounts { accepted: 2, duplicates: 2, rejected: 1 };
+    write_stream_end(&mut text, counts, None);
+    write_stream_end(
+        &mut text,
+        counts,
+        Some(&Problem::new(ProblemKind::Draining, "shutting down")),
+    );
+    write_acknowledgements(&mut text, &outcomes[..2]);
     insta::assert_snapshot!(lines([text]));
 }
 
 #[test]
 fn hand_written_acknowledgements_equal_the_derived_form() {
-    let (answers, mut array) = (cost_answers(), vec![]);
-    for (receipt, answer) in &answers {
+    let (outcomes, mut array) = (cost_outcomes(), vec![]);
+    for (receipt, outcome) in &outcomes {
         let mut line = vec![];
-        write_answer(&mut line, Some(1), receipt, answer);
+        write_acknowledgement(&mut line, Some(1), receipt, outcome);
         assert_eq!(
             lines([line]),
-            lines([to_vec(&CostAcknowledgement::new(Some(1), receipt, answer))])
+            lines([to_vec(&CostAcknowledgement::new(Some(1), receipt, outcome))])
         );
     }
-    write_answers(&mut array, &answers);
+    write_acknowledgements(&mut array, &outcomes);
     let results =
-        answers.iter().map(|(receipt, answer)| CostAcknowledgement::new(None, receipt, answer));
+        outcomes.iter().map(|(receipt, outcome)| CostAcknowledgement::new(None, receipt, outcome));
     let derived = CostAcknowledgements {
         r#type: "cost_acknowledgements",
-        tally: Tally { accepted: 2, duplicates: 2, rejected: 1 },
+        counts: OutcomeCounts { accepted: 2, duplicates: 2, rejected: 1 },
         results: results.collect(),
     };
     assert_eq!(lines([array]), lines([to_vec(&derived)]));
@@ -115,14 +122,17 @@ fn hand_written_acknowledgements_equal_the_derived_form() {
 
 #[test]
 fn verification_results() {
-    let witness =
-        WitnessAnswer { validator: "a".into(), outcome: Said::TimedOut, replica_fetched: false };
-    let validators = vec![witness];
+    let report = ValidatorReport {
+        validator: "a".into(),
+        outcome: ValidatorOutcome::TimedOut,
+        replica_fetched: false,
+    };
+    let validators = vec![report];
     let votes =
         Certification { certified: false, signed: 0, quorum: 1, validators, certificate: None };
-    let document = |certification| {
-        to_vec(&VerifyAnswer {
-            r#type: VerifyAnswer::TYPE,
+    let encode = |certification| {
+        to_vec(&VerifyResponse {
+            r#type: VerifyResponse::TYPE,
             session_id: session(),
             system_version: SystemVersion(40),
             timestamp: Timestamp::default(),
@@ -131,48 +141,48 @@ fn verification_results() {
             warnings: vec![],
         })
     };
-    insta::assert_snapshot!(lines([document(None), document(Some(votes))]));
+    insta::assert_snapshot!(lines([encode(None), encode(Some(votes))]));
 }
 
 #[test]
 fn single_entries() {
-    let took = Duration::from_millis(2);
-    let entry = |value, kind, bound| EntryAnswer {
+    let elapsed = Duration::from_millis(2);
+    let entry = |value, kind, bound| EntryResult {
         entry: 1,
         value,
         kind,
         bound,
-        failure: 0.25,
+        failure_probability: 0.25,
         method: EntryMethod::BackwardPush,
         reasons: vec!["diagonally dominant".into()],
         touched_entries: 30,
         pushes: 10,
         walks: 0,
-        end: EntryEnd::Reached,
+        outcome: EntryOutcome::Reached,
     };
-    let set_up = SetUp { finding: "an H-matrix".into(), touched_entries: 7 };
-    let of_system = EntriesAnswer {
+    let setup = EntrySetup { description: "an H-matrix".into(), touched_entries: 7 };
+    let for_system = ComputedEntries {
         unknowns: 3,
         nonzeros: 7,
-        options: EntriesOptions::default().inquiry,
-        ground: AnswerGround::System { set_up, set_up_took: took },
+        options: EntriesOptions::default().solver,
+        source: EntriesSource::System { setup, setup_elapsed: elapsed },
         entries: vec![
-            (entry(Some(3.0), BoundKind::Proven, 0.0), took),
-            (entry(Some(0.5), BoundKind::Probabilistic, 1.0), took),
+            (entry(Some(3.0), BoundKind::Proven, 0.0), elapsed),
+            (entry(Some(0.5), BoundKind::Probabilistic, 1.0), elapsed),
         ],
         touched_entries: 67,
-        took,
+        elapsed,
         warnings: warnings(),
     };
     let system_version = SystemVersion(4);
-    let mut of_session = EntriesAnswer {
-        ground: AnswerGround::Session { session: session(), system_version, converged: true },
+    let mut for_session = ComputedEntries {
+        source: EntriesSource::Session { session: session(), system_version, converged: true },
         entries: vec![
-            (entry(Some(3.0), BoundKind::Estimated, f64::INFINITY), took),
-            (entry(None, BoundKind::None, f64::INFINITY), took),
+            (entry(Some(3.0), BoundKind::Estimated, f64::INFINITY), elapsed),
+            (entry(None, BoundKind::None, f64::INFINITY), elapsed),
         ],
-        ..of_system.clone()
+        ..for_system.clone()
     };
-    of_session.options.accuracy = Accuracy::Absolute(1e-6);
-    insta::assert_snapshot!(lines([entries::to_json(&of_system), entries::to_json(&of_session)]));
+    for_session.options.accuracy = AccuracyTarget::Absolute(1e-6);
+    insta::assert_snapshot!(lines([entries::to_json(&for_system), entries::to_json(&for_session)]));
 }

@@ -1,33 +1,33 @@
 //! What the sender of an update of a feed is told.
 
 use crate::http::error::HttpProblem;
-use crate::node::{NodeError, Published};
-use crate::protocol::costs::{CostAnswer, Receipt};
+use crate::node::{FeedReceipt, NodeError};
+use crate::protocol::costs::{CostOutcome, Receipt};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::runtime::feed_log::{FeedFault, FeedVerdict};
-use crate::session::messages::CostsUnavailable;
+use crate::runtime::feed_log::{AppendOutcome, FeedError};
+use crate::session::messages::SessionError;
 
 /// The answer to the update that stood `at` this place of its batch.
-pub fn answer(
+pub fn feed_outcome(
     receipt: &Receipt,
-    at: usize,
-    published: &Result<Published, NodeError>,
-) -> CostAnswer {
-    let problem = match published {
-        Ok(Published { verdicts, standing }) => match verdicts.get(at).copied() {
-            Some(FeedVerdict::Accepted(position)) => {
-                return CostAnswer::Published(position, *standing);
+    index: usize,
+    result: &Result<FeedReceipt, NodeError>,
+) -> CostOutcome {
+    let problem = match result {
+        Ok(FeedReceipt { verdicts, persistence }) => match verdicts.get(index).copied() {
+            Some(AppendOutcome::Accepted(position)) => {
+                return CostOutcome::Published(position, *persistence);
             }
-            Some(FeedVerdict::Duplicate(position)) => {
-                return CostAnswer::PublishedBefore(position, *standing);
+            Some(AppendOutcome::Duplicate(position)) => {
+                return CostOutcome::AlreadyPublished(position, *persistence);
             }
-            Some(FeedVerdict::NameTaken(position)) => receipt.name_taken_in_feed(position),
+            Some(AppendOutcome::Conflict(position)) => receipt.feed_key_conflict(position),
             None => Problem::new(ProblemKind::Internal, "the feed gave no verdict on this update"),
         },
-        Err(NodeError::Feed(fault @ FeedFault::Store(_))) => {
-            Problem { detail: fault.to_string(), ..CostsUnavailable::Unsettled.into() }
+        Err(NodeError::Feed(error @ FeedError::Store(_))) => {
+            Problem { detail: error.to_string(), ..SessionError::InDoubt.into() }
         }
         Err(error) => *HttpProblem::from(error.clone()).0,
     };
-    CostAnswer::Rejected(Box::new(problem))
+    CostOutcome::Rejected(Box::new(problem))
 }

@@ -18,34 +18,36 @@ use futures_util::future::LocalBoxFuture;
 use crate::http::access::Access;
 use crate::http::api::costs::feeds;
 use crate::ids::SessionId;
-use crate::node::{NodeError, Published};
+use crate::node::{FeedReceipt, NodeError};
 use crate::policy::durability::Persistence;
-use crate::protocol::costs::{CostAnswer, CostUpdate, ReadUpdate, Receipt, Target, Unreadable};
+use crate::protocol::costs::{
+    CostOutcome, CostUpdate, InvalidUpdate, ParsedUpdate, Receipt, Target,
+};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::clock::Clock;
-use crate::session::messages::{CostVerdicts, CostsUnavailable, OpenRefused};
-use crate::session::solve::{CostVerdict, SourcedDelta};
+use crate::session::messages::{OpenError, SessionError, UpdateVerdicts};
+use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 
 /// No more updates are taken while this many have no answer,
-const UPDATES_MAX: usize = 4_096;
+const MAX_PENDING_UPDATES: usize = 4_096;
 /// or edits and faults of about this weight.
-const WEIGHT_MAX: usize = 1 << 16;
+const MAX_PENDING_WEIGHT: usize = 1 << 16;
 /// A fault weighs as much as this many edits.
-const FAULT_WEIGHT: usize = 8;
+const ERROR_WEIGHT: usize = 8;
 /// Sessions that are waited for at a time.
-const OUT_MAX: usize = 64;
+const MAX_BATCHES_IN_FLIGHT: usize = 64;
 /// A session that is full is asked again after this time: a few of its quanta.
-const TIME_BETWEEN_OFFERS: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// After this time all sessions are watched for their answers.
-const UNWATCHED_MAX: Duration = Duration::from_millis(5);
+const POLL_ALL_DELAY: Duration = Duration::from_millis(5);
 
 /// What a session says of updates that it was sent.
-type Verdicts = Result<CostVerdicts, CostsUnavailable>;
+type Verdicts = Result<UpdateVerdicts, SessionError>;
 
 /// What a session or a feed says of them. A feed is queued for as a session is.
-pub enum Delivered {
+pub enum BatchResult {
     Session(Verdicts),
-    Feed(Result<Published, NodeError>),
+    Feed(Result<FeedReceipt, NodeError>),
 }
 
 /// Updates that have no answer yet, or come after one that has none.
@@ -53,63 +55,63 @@ pub enum Delivered {
 pub struct PendingUpdates {
     slots: VecDeque<Slot>,
     /// Updates that came before those.
-    taken: u64,
+    first_number: u64,
     weight: usize,
-    queues: BTreeMap<Target, SessionQueue>,
+    queues: BTreeMap<Target, TargetQueue>,
     /// Sessions with something to be sent and nothing out, who has waited longest first.
     ready: VecDeque<Target>,
     /// Sessions with something to be sent that have not answered yet.
-    behind: usize,
+    backlogged_targets: usize,
     /// Who was sent something last is last.
-    out: Vec<SentBatch>,
-    closed: Option<Problem>,
+    in_flight: Vec<InFlightBatch>,
+    fatal_error: Option<Problem>,
 }
 
 struct Slot {
     line: Option<u64>,
     receipt: Receipt,
     weight: usize,
-    answer: Option<CostAnswer>,
+    outcome: Option<CostOutcome>,
 }
 
 /// What a session is to be sent next.
 #[derive(Default)]
-struct SessionQueue {
-    updates: Vec<SourcedDelta>,
+struct TargetQueue {
+    updates: Vec<SourcedUpdate>,
     /// Their numbers.
     numbers: Vec<u64>,
-    is_out: bool,
+    is_in_flight: bool,
 }
 
 /// What a session was sent.
-struct SentBatch {
+struct InFlightBatch {
     target: Target,
     numbers: Vec<u64>,
-    verdicts: LocalBoxFuture<'static, Delivered>,
+    verdicts: LocalBoxFuture<'static, BatchResult>,
 }
 
 /// An update that has its answer, with its line.
-pub type Answered = (Option<u64>, Receipt, CostAnswer);
+pub type CompletedUpdate = (Option<u64>, Receipt, CostOutcome);
 
 impl PendingUpdates {
     pub fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    pub fn has_room(&self) -> bool {
-        self.slots.len() < UPDATES_MAX && self.weight < WEIGHT_MAX
+    pub fn has_capacity(&self) -> bool {
+        self.slots.len() < MAX_PENDING_UPDATES && self.weight < MAX_PENDING_WEIGHT
     }
 
     /// Appends an update, or the refusal of one.
-    pub fn push(&mut self, line: Option<u64>, read: ReadUpdate) {
-        let number = self.taken + self.slots.len() as u64;
-        let (receipt, weight, answer) = match read {
-            Ok(CostUpdate { target, delta, report, source, reach, receipt }) => {
-                let update = SourcedDelta { delta, report, source, reach };
+    pub fn push(&mut self, line: Option<u64>, parsed: ParsedUpdate) {
+        let number = self.first_number + self.slots.len() as u64;
+        let (receipt, weight, outcome) = match parsed {
+            Ok(CostUpdate { target, delta, report, source, propagation, receipt }) => {
+                let update = SourcedUpdate { update: delta, report, source, propagation };
                 let weight = update.edits();
                 let queue = self.queues.entry(target.clone()).or_default();
-                match (queue.updates.is_empty(), queue.is_out) {
-                    (true, true) => self.behind += 1,
+                match (queue.updates.is_empty(), queue.is_in_flight) {
+                    (true, true) => self.backlogged_targets += 1,
                     (true, false) => self.ready.push_back(target),
                     (false, _) => {}
                 }
@@ -117,44 +119,44 @@ impl PendingUpdates {
                 queue.numbers.push(number);
                 (receipt, weight, None)
             }
-            Err(unreadable) => {
-                let Unreadable { receipt, problem } = *unreadable;
-                let weight = FAULT_WEIGHT * (1 + problem.errors.len());
-                (receipt, weight, Some(CostAnswer::Rejected(Box::new(problem))))
+            Err(error) => {
+                let InvalidUpdate { receipt, problem } = *error;
+                let weight = ERROR_WEIGHT * (1 + problem.errors.len());
+                (receipt, weight, Some(CostOutcome::Rejected(Box::new(problem))))
             }
         };
         self.weight += weight;
-        self.slots.push_back(Slot { line, receipt, weight, answer });
+        self.slots.push_back(Slot { line, receipt, weight, outcome });
     }
 
     /// Sends what may go, by `deliver`.
     pub fn send(
         &mut self,
-        mut deliver: impl FnMut(Target, Vec<SourcedDelta>) -> LocalBoxFuture<'static, Delivered>,
+        mut deliver: impl FnMut(Target, Vec<SourcedUpdate>) -> LocalBoxFuture<'static, BatchResult>,
     ) {
-        while self.out.len() < OUT_MAX
+        while self.in_flight.len() < MAX_BATCHES_IN_FLIGHT
             && let Some(target) = self.ready.pop_front()
         {
             let queue = self.queues.entry(target.clone()).or_default();
-            queue.is_out = true;
+            queue.is_in_flight = true;
             let updates = std::mem::take(&mut queue.updates);
             let numbers = std::mem::take(&mut queue.numbers);
             let verdicts = deliver(target.clone(), updates);
-            self.out.push(SentBatch { target, numbers, verdicts });
+            self.in_flight.push(InFlightBatch { target, numbers, verdicts });
         }
     }
 
     /// Resolves when a session has answered; never while none is asked. Cancel safe.
-    pub async fn answered(&mut self, clock: &Clock) {
-        let mut unwatched = pin!(clock.sleep(UNWATCHED_MAX));
-        let mut watches_all = false;
+    pub async fn wait_for_batch(&mut self, clock: &Clock) {
+        let mut poll_all_timer = pin!(clock.sleep(POLL_ALL_DELAY));
+        let mut watch_all = false;
         poll_fn(|context| {
-            let mut has_answer = self.poll(context, watches_all);
-            if !(has_answer || watches_all || self.out.is_empty()) {
-                watches_all = unwatched.poll_unpin(context).is_ready();
-                has_answer = watches_all && self.poll(context, true);
+            let mut has_result = self.poll(context, watch_all);
+            if !(has_result || watch_all || self.in_flight.is_empty()) {
+                watch_all = poll_all_timer.poll_unpin(context).is_ready();
+                has_result = watch_all && self.poll(context, true);
             }
-            if has_answer { Poll::Ready(()) } else { Poll::Pending }
+            if has_result { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
@@ -162,105 +164,105 @@ impl PendingUpdates {
     /// Whether a session has answered. Who calls is woken by the session that was asked last, and by those that
     /// are to be sent more: when these have answered, the others mostly have, too, so that a task is woken once in
     /// place of once for each.
-    fn poll(&mut self, context: &mut Context<'_>, watches_all: bool) -> bool {
-        let mut unwatched = Context::from_waker(Waker::noop());
-        let (mut at, mut has_answer) = (0, false);
-        while at < self.out.len() {
-            let is_last = at + 1 == self.out.len();
-            let SentBatch { target, verdicts, .. } = &mut self.out[at];
+    fn poll(&mut self, context: &mut Context<'_>, watch_all: bool) -> bool {
+        let mut noop_context = Context::from_waker(Waker::noop());
+        let (mut index, mut has_result) = (0, false);
+        while index < self.in_flight.len() {
+            let is_last = index + 1 == self.in_flight.len();
+            let InFlightBatch { target, verdicts, .. } = &mut self.in_flight[index];
             let has_more = || self.queues.get(target).is_some_and(|it| !it.updates.is_empty());
-            let is_watched = watches_all || is_last || self.behind > 0 && has_more();
-            match verdicts.poll_unpin(if is_watched { context } else { &mut unwatched }) {
-                Poll::Pending => at += 1,
+            let is_watched = watch_all || is_last || self.backlogged_targets > 0 && has_more();
+            match verdicts.poll_unpin(if is_watched { context } else { &mut noop_context }) {
+                Poll::Pending => index += 1,
                 Poll::Ready(verdicts) => {
-                    let SentBatch { target, numbers, .. } = self.out.remove(at);
-                    self.came_home(target, &numbers, verdicts);
-                    has_answer = true;
+                    let InFlightBatch { target, numbers, .. } = self.in_flight.remove(index);
+                    self.complete_batch(target, &numbers, verdicts);
+                    has_result = true;
                 }
             }
         }
-        has_answer
+        has_result
     }
 
-    fn came_home(&mut self, target: Target, numbers: &[u64], delivered: Delivered) {
+    fn complete_batch(&mut self, target: Target, numbers: &[u64], result: BatchResult) {
         if let Some(queue) = self.queues.get_mut(&target) {
-            queue.is_out = false;
+            queue.is_in_flight = false;
             match queue.updates.is_empty() {
                 true => drop(self.queues.remove(&target)),
                 false => {
-                    self.behind -= 1;
+                    self.backlogged_targets -= 1;
                     self.ready.push_back(target);
                 }
             }
         }
-        match delivered {
-            Delivered::Session(verdicts) => self.take_verdicts(numbers, verdicts),
-            Delivered::Feed(published) => {
-                for (at, number) in numbers.iter().enumerate() {
-                    let slot = &mut self.slots[(number - self.taken) as usize];
-                    slot.answer = Some(feeds::answer(&slot.receipt, at, &published));
+        match result {
+            BatchResult::Session(verdicts) => self.record_verdicts(numbers, verdicts),
+            BatchResult::Feed(published) => {
+                for (index, number) in numbers.iter().enumerate() {
+                    let slot = &mut self.slots[(number - self.first_number) as usize];
+                    slot.outcome = Some(feeds::feed_outcome(&slot.receipt, index, &published));
                 }
             }
         }
     }
 
-    fn take_verdicts(&mut self, numbers: &[u64], verdicts: Verdicts) {
+    fn record_verdicts(&mut self, numbers: &[u64], verdicts: Verdicts) {
         let unavailable = verdicts.as_ref().err().copied();
-        let (verdicts, standing) = match verdicts {
-            Ok(CostVerdicts { verdicts, standing }) => (verdicts, standing),
+        let (verdicts, persistence) = match verdicts {
+            Ok(UpdateVerdicts { verdicts, persistence }) => (verdicts, persistence),
             Err(_) => (vec![], None),
         };
-        if let Some(closed) = unavailable
+        if let Some(error) = unavailable
             && !matches!(
-                closed,
-                CostsUnavailable::TooManyPending { .. }
-                    | CostsUnavailable::Unreachable(_)
-                    | CostsUnavailable::Unsettled
-                    | CostsUnavailable::Parked
-                    | CostsUnavailable::StoreSilent
-                    | CostsUnavailable::LeaseExpired
-                    | CostsUnavailable::Refused(OpenRefused::Overloaded(_))
+                error,
+                SessionError::TooManyPending { .. }
+                    | SessionError::Unreachable(_)
+                    | SessionError::InDoubt
+                    | SessionError::Evicted
+                    | SessionError::StoreUnavailable
+                    | SessionError::LeaseExpired
+                    | SessionError::Rejected(OpenError::Overloaded(_))
             )
         {
-            self.closed.get_or_insert_with(|| closed.into());
+            self.fatal_error.get_or_insert_with(|| error.into());
         }
         let mut verdicts = verdicts.into_iter();
         for number in numbers {
-            let slot = &mut self.slots[(number - self.taken) as usize];
-            slot.answer = Some(match unavailable {
-                Some(unavailable) => CostAnswer::Rejected(Box::new(unavailable.into())),
-                None => answer(&slot.receipt, verdicts.next(), standing),
+            let slot = &mut self.slots[(number - self.first_number) as usize];
+            slot.outcome = Some(match unavailable {
+                Some(unavailable) => CostOutcome::Rejected(Box::new(unavailable.into())),
+                None => session_outcome(&slot.receipt, verdicts.next(), persistence),
             });
         }
     }
 
     /// Updates that have their answers, up to the first that has none.
-    pub fn take_answered(&mut self) -> Vec<Answered> {
-        let mut answered = vec![];
-        while let Some(Slot { line, receipt, weight, answer }) =
-            self.slots.pop_front_if(|slot| slot.answer.is_some())
+    pub fn take_completed(&mut self) -> Vec<CompletedUpdate> {
+        let mut completed = vec![];
+        while let Some(Slot { line, receipt, weight, outcome }) =
+            self.slots.pop_front_if(|slot| slot.outcome.is_some())
         {
-            self.taken += 1;
+            self.first_number += 1;
             self.weight -= weight;
-            answered.extend(answer.map(|answer| (line, receipt, answer)));
+            completed.extend(outcome.map(|outcome| (line, receipt, outcome)));
         }
-        answered
+        completed
     }
 
     /// Why one of the sessions takes no changes any more.
-    pub fn take_closed(&mut self) -> Option<Problem> {
-        self.closed.take()
+    pub fn take_fatal_error(&mut self) -> Option<Problem> {
+        self.fatal_error.take()
     }
 
     /// Has all updates worked in. Those that find their session full are offered again for as long as `patience`
     /// lasts.
-    pub async fn work_in(mut self, access: &Access, patience: Duration) -> Vec<Answered> {
+    pub async fn apply_all(mut self, access: &Access, timeout: Duration) -> Vec<CompletedUpdate> {
         loop {
-            self.send(|target, updates| deliver(access.clone(), target, updates, patience));
-            if self.out.is_empty() {
-                return self.take_answered();
+            self.send(|target, updates| deliver(access.clone(), target, updates, timeout));
+            if self.in_flight.is_empty() {
+                return self.take_completed();
             }
-            self.answered(&access.clock).await;
+            self.wait_for_batch(&access.clock).await;
         }
     }
 }
@@ -269,70 +271,70 @@ impl PendingUpdates {
 pub fn deliver(
     access: Access,
     target: Target,
-    updates: Vec<SourcedDelta>,
-    patience: Duration,
-) -> LocalBoxFuture<'static, Delivered> {
+    updates: Vec<SourcedUpdate>,
+    timeout: Duration,
+) -> LocalBoxFuture<'static, BatchResult> {
     match target {
-        Target::Session(session) => {
-            offer(access, session, updates, patience).map(Delivered::Session).boxed_local()
-        }
+        Target::Session(session) => apply_with_retry(access, session, updates, timeout)
+            .map(BatchResult::Session)
+            .boxed_local(),
         Target::Feed(feed) => {
-            async move { Delivered::Feed(access.node.publish(feed, updates).await) }.boxed_local()
+            async move { BatchResult::Feed(access.node.publish(feed, updates).await) }.boxed_local()
         }
     }
 }
 
 /// Has a session work updates in, and offers them again while it is full and `patience` lasts.
-async fn offer(
+async fn apply_with_retry(
     access: Access,
     session: SessionId,
-    updates: Vec<SourcedDelta>,
-    patience: Duration,
+    updates: Vec<SourcedUpdate>,
+    timeout: Duration,
 ) -> Verdicts {
     let (node, clock) = (&access.node, &access.clock);
-    let began = clock.now();
-    while clock.now().since(began) < patience {
-        match node.apply_costs(session, updates.clone()).await {
-            Err(CostsUnavailable::TooManyPending { .. }) => {
-                clock.sleep(TIME_BETWEEN_OFFERS).await;
+    let started = clock.now();
+    while clock.now().since(started) < timeout {
+        match node.apply_updates(session, updates.clone()).await {
+            Err(SessionError::TooManyPending { .. }) => {
+                clock.sleep(RETRY_INTERVAL).await;
             }
             // It left while they were on their way to it, and is fetched for them now.
-            Err(CostsUnavailable::Parked) => {}
+            Err(SessionError::Evicted) => {}
             verdicts => return verdicts,
         }
     }
-    node.apply_costs(session, updates).await
+    node.apply_updates(session, updates).await
 }
 
-fn answer(
+fn session_outcome(
     receipt: &Receipt,
-    verdict: Option<CostVerdict>,
-    standing: Option<Persistence>,
-) -> CostAnswer {
-    let refused = |problem| CostAnswer::Rejected(Box::new(problem));
+    verdict: Option<UpdateVerdict>,
+    persistence: Option<Persistence>,
+) -> CostOutcome {
+    let reject = |problem| CostOutcome::Rejected(Box::new(problem));
     match verdict {
-        Some(CostVerdict::Accepted { system_version }) => {
-            CostAnswer::Accepted(system_version, standing)
+        Some(UpdateVerdict::Accepted { system_version }) => {
+            CostOutcome::Accepted(system_version, persistence)
         }
-        Some(CostVerdict::Duplicate { system_version }) => {
-            CostAnswer::Duplicate(system_version, standing)
+        Some(UpdateVerdict::Duplicate { system_version }) => {
+            CostOutcome::Duplicate(system_version, persistence)
         }
-        Some(CostVerdict::Refused(faults)) => refused(receipt.refusal(&faults)),
-        Some(CostVerdict::NameTaken { system_version }) => {
-            refused(receipt.name_taken(system_version))
+        Some(UpdateVerdict::Rejected(errors)) => reject(receipt.edit_problem(&errors)),
+        Some(UpdateVerdict::KeyConflict { system_version }) => {
+            reject(receipt.key_conflict(system_version))
         }
-        Some(CostVerdict::TooOld(forgotten)) => refused(receipt.too_old(forgotten)),
-        Some(CostVerdict::TooManyIds) => refused(receipt.too_many_ids()),
-        Some(CostVerdict::Report(refusal)) => refused(receipt.report_refusal(refusal)),
-        Some(CostVerdict::OutcomeUnknown) => refused(Problem {
+        Some(UpdateVerdict::TooOld(forgotten)) => reject(receipt.too_old(forgotten)),
+        Some(UpdateVerdict::TooManyIds) => reject(receipt.too_many_ids()),
+        Some(UpdateVerdict::Report(error)) => reject(receipt.report_problem(error)),
+        Some(UpdateVerdict::OutcomeUnknown) => reject(Problem {
             detail: "the answer of the session's server was lost: the update may have counted"
                 .to_owned(),
-            ..CostsUnavailable::Unsettled.into()
+            ..SessionError::InDoubt.into()
         }),
-        Some(CostVerdict::Elsewhere(session, owner)) => {
-            refused(CostsUnavailable::Elsewhere(session, owner).into())
+        Some(UpdateVerdict::OwnedElsewhere(session, owner)) => {
+            reject(SessionError::OwnedElsewhere(session, owner).into())
         }
-        None => refused(Problem::new(
+        None => reject(Problem::new(
             ProblemKind::Internal,
             "the session gave no verdict on this update",
         )),
@@ -353,131 +355,137 @@ mod tests {
 
     /// Sessions that answer when the test has them do so.
     #[derive(Default)]
-    struct Sessions {
+    struct FakeSessions {
         /// Who was sent how many updates, and what awaits the answer; in that order.
-        asked: Vec<(u128, usize, oneshot::Sender<Verdicts>)>,
+        requests: Vec<(u128, usize, oneshot::Sender<Verdicts>)>,
     }
 
-    impl Sessions {
+    impl FakeSessions {
         fn deliver(
             &mut self,
             target: Target,
-            updates: &[SourcedDelta],
-        ) -> LocalBoxFuture<'static, Delivered> {
+            updates: &[SourcedUpdate],
+        ) -> LocalBoxFuture<'static, BatchResult> {
             let Target::Session(session) = target else { panic!("no feed was named") };
-            let (sender, answer) = oneshot::channel();
-            self.asked.push((session.bits(), updates.len(), sender));
-            answer.map(|answer| Delivered::Session(answer.expect("the test answers"))).boxed_local()
+            let (sender, receiver) = oneshot::channel();
+            self.requests.push((session.bits(), updates.len(), sender));
+            receiver
+                .map(|receiver| BatchResult::Session(receiver.expect("the test answers")))
+                .boxed_local()
         }
 
         /// The oldest question of this session is answered.
-        fn answer(&mut self, session: u128) {
-            let at = self.asked.iter().position(|asked| asked.0 == session).expect("it was asked");
-            let (_, count, sender) = self.asked.remove(at);
-            let accepted = CostVerdict::Accepted { system_version: SystemVersion(1) };
-            let verdicts = CostVerdicts { verdicts: vec![accepted; count], standing: None };
+        fn respond(&mut self, session: u128) {
+            let index = self
+                .requests
+                .iter()
+                .position(|request| request.0 == session)
+                .expect("it was asked");
+            let (_, count, sender) = self.requests.remove(index);
+            let accepted = UpdateVerdict::Accepted { system_version: SystemVersion(1) };
+            let verdicts = UpdateVerdicts { verdicts: vec![accepted; count], persistence: None };
             sender.send(Ok(verdicts)).expect("it is waited for");
         }
 
-        fn asked(&self) -> Vec<(u128, usize)> {
-            self.asked.iter().map(|(session, count, _)| (*session, *count)).collect()
+        fn requests(&self) -> Vec<(u128, usize)> {
+            self.requests.iter().map(|(session, count, _)| (*session, *count)).collect()
         }
     }
 
-    fn push(deliveries: &mut PendingUpdates, line: u64, session: u128) {
+    fn push(pending: &mut PendingUpdates, line: u64, session: u128) {
         let session = Some(SessionId::from_bits(session));
         let text = br#"{"delta_costs":{"indices":[0],"values":[1]}}"#;
-        deliveries.push(Some(line), read_line(text, session));
+        pending.push(Some(line), read_line(text, session));
     }
 
-    fn lines(answered: &[Answered]) -> Vec<u64> {
-        answered.iter().filter_map(|(line, ..)| *line).collect()
+    fn lines(completed: &[CompletedUpdate]) -> Vec<u64> {
+        completed.iter().filter_map(|(line, ..)| *line).collect()
     }
 
     #[tokio::test]
-    async fn an_answer_is_taken_although_whoever_waits_for_it_is_called_away_every_time() {
-        let (mut deliveries, mut sessions) = (PendingUpdates::default(), Sessions::default());
+    async fn wait_for_batch_is_cancel_safe() {
+        let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
         let clock = Clock::system();
-        push(&mut deliveries, 1, 7);
-        push(&mut deliveries, 2, 8);
-        deliveries.send(|session, updates| sessions.deliver(session, &updates));
-        deliveries.answered(&clock).now_or_never();
-        sessions.answer(7);
-        let began = clock.now();
-        let mut answered = vec![];
-        while answered.is_empty() {
-            assert!(clock.now().since(began) < Duration::from_secs(10), "nobody asks session 7");
-            deliveries.answered(&clock).now_or_never();
-            answered = deliveries.take_answered();
+        push(&mut pending, 1, 7);
+        push(&mut pending, 2, 8);
+        pending.send(|session, updates| sessions.deliver(session, &updates));
+        pending.wait_for_batch(&clock).now_or_never();
+        sessions.respond(7);
+        let started = clock.now();
+        let mut completed = vec![];
+        while completed.is_empty() {
+            assert!(clock.now().since(started) < Duration::from_secs(10), "nobody asks session 7");
+            pending.wait_for_batch(&clock).now_or_never();
+            completed = pending.take_completed();
         }
-        assert_eq!(lines(&answered), [1]);
+        assert_eq!(lines(&completed), [1]);
     }
 
     #[tokio::test]
-    async fn a_session_that_takes_its_time_holds_up_nobody_but_itself() {
-        let (mut deliveries, mut sessions) = (PendingUpdates::default(), Sessions::default());
+    async fn slow_session_does_not_block_others() {
+        let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
         let clock = Clock::system();
         for (line, session) in [(1, 7), (2, 8), (3, 7), (4, 7)] {
-            push(&mut deliveries, line, session);
-            deliveries.send(|session, updates| sessions.deliver(session, &updates));
+            push(&mut pending, line, session);
+            pending.send(|session, updates| sessions.deliver(session, &updates));
         }
-        assert_eq!(sessions.asked(), [(7, 1), (8, 1)]);
-        sessions.answer(8);
-        deliveries.answered(&clock).await;
-        assert!(deliveries.take_answered().is_empty(), "answers keep their order");
-        push(&mut deliveries, 5, 8);
-        deliveries.send(|session, updates| sessions.deliver(session, &updates));
-        assert_eq!(sessions.asked(), [(7, 1), (8, 1)]);
-        sessions.answer(7);
-        deliveries.answered(&clock).await;
-        assert_eq!(lines(&deliveries.take_answered()), [1, 2]);
-        deliveries.send(|session, updates| sessions.deliver(session, &updates));
-        assert_eq!(sessions.asked(), [(8, 1), (7, 2)], "what has waited goes together");
-        sessions.answer(7);
-        sessions.answer(8);
-        deliveries.answered(&clock).await;
-        assert_eq!(lines(&deliveries.take_answered()), [3, 4, 5]);
-        assert!(deliveries.is_empty());
+        assert_eq!(sessions.requests(), [(7, 1), (8, 1)]);
+        sessions.respond(8);
+        pending.wait_for_batch(&clock).await;
+        assert!(pending.take_completed().is_empty(), "answers keep their order");
+        push(&mut pending, 5, 8);
+        pending.send(|session, updates| sessions.deliver(session, &updates));
+        assert_eq!(sessions.requests(), [(7, 1), (8, 1)]);
+        sessions.respond(7);
+        pending.wait_for_batch(&clock).await;
+        assert_eq!(lines(&pending.take_completed()), [1, 2]);
+        pending.send(|session, updates| sessions.deliver(session, &updates));
+        assert_eq!(sessions.requests(), [(8, 1), (7, 2)], "what has waited goes together");
+        sessions.respond(7);
+        sessions.respond(8);
+        pending.wait_for_batch(&clock).await;
+        assert_eq!(lines(&pending.take_completed()), [3, 4, 5]);
+        assert!(pending.is_empty());
     }
 
     #[derive(Default)]
-    struct Woken(AtomicUsize);
+    struct WakeCounter(AtomicUsize);
 
-    impl Wake for Woken {
+    impl Wake for WakeCounter {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     #[tokio::test]
-    async fn answers_that_come_in_order_wake_their_task_once() {
-        let (mut deliveries, mut sessions) = (PendingUpdates::default(), Sessions::default());
-        (1..=3).for_each(|line| push(&mut deliveries, line, line.into()));
-        deliveries.send(|session, updates| sessions.deliver(session, &updates));
-        let (woken, clock) = (Arc::new(Woken::default()), Clock::system());
-        let waker = Waker::from(Arc::clone(&woken));
+    async fn in_order_replies_wake_the_task_once() {
+        let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
+        (1..=3).for_each(|line| push(&mut pending, line, line.into()));
+        pending.send(|session, updates| sessions.deliver(session, &updates));
+        let (wakeups, clock) = (Arc::new(WakeCounter::default()), Clock::system());
+        let waker = Waker::from(Arc::clone(&wakeups));
         let mut context = Context::from_waker(&waker);
         {
-            let mut answered = pin!(deliveries.answered(&clock));
-            assert!(answered.as_mut().poll(&mut context).is_pending());
-            (1..=3).for_each(|session| sessions.answer(session));
-            assert_eq!(woken.0.load(Ordering::Relaxed), 1);
-            assert!(answered.as_mut().poll(&mut context).is_ready());
+            let mut wait = pin!(pending.wait_for_batch(&clock));
+            assert!(wait.as_mut().poll(&mut context).is_pending());
+            (1..=3).for_each(|session| sessions.respond(session));
+            assert_eq!(wakeups.0.load(Ordering::Relaxed), 1);
+            assert!(wait.as_mut().poll(&mut context).is_ready());
         }
-        assert_eq!(lines(&deliveries.take_answered()), [1, 2, 3]);
+        assert_eq!(lines(&pending.take_completed()), [1, 2, 3]);
     }
 
     #[tokio::test]
-    async fn one_that_answers_before_the_last_is_heard_all_the_same() {
-        let (mut deliveries, mut sessions) = (PendingUpdates::default(), Sessions::default());
-        (1..=2).for_each(|line| push(&mut deliveries, line, line.into()));
-        deliveries.send(|session, updates| sessions.deliver(session, &updates));
+    async fn early_reply_is_seen_while_last_batch_is_pending() {
+        let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
+        (1..=2).for_each(|line| push(&mut pending, line, line.into()));
+        pending.send(|session, updates| sessions.deliver(session, &updates));
         let clock = Clock::system();
-        let answering = async {
+        let responder = async {
             tokio::task::yield_now().await;
-            sessions.answer(1);
+            sessions.respond(1);
         };
-        futures_util::future::join(deliveries.answered(&clock), answering).await;
-        assert_eq!(lines(&deliveries.take_answered()), [1]);
+        futures_util::future::join(pending.wait_for_batch(&clock), responder).await;
+        assert_eq!(lines(&pending.take_completed()), [1]);
     }
 }

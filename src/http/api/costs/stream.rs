@@ -15,61 +15,61 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::mpsc;
 
-use crate::http::access::{Access, StreamPlace};
-use crate::http::api::costs::addressed::{Acknowledge, Addressed};
-use crate::http::api::costs::pending_updates::{Answered, PendingUpdates, deliver};
-use crate::http::middleware::unread_body::{LINGER, throw_away};
+use crate::http::access::{Access, StreamPermit};
+use crate::http::api::costs::params::{AckMode, CostParams};
+use crate::http::api::costs::pending_updates::{CompletedUpdate, PendingUpdates, deliver};
+use crate::http::middleware::unread_body::{LINGER, discard_body};
 use crate::http::request::body::BodyMeter;
-use crate::http::request::intake::DECODED_IN_PLACE_BYTES;
+use crate::http::request::decoder::MAX_INLINE_DECODE_BYTES;
 use crate::http::transport::abortable_body::AbortOnDrop;
-use crate::http::transport::connection::{Connection, ConnectionShare};
+use crate::http::transport::connection::{Connection, StreamGuard};
 use crate::protocol::costs::{
-    CostAnswer, LINE_BYTES_MAX, Line, LineBuffer, ReadUpdate, Receipt, Tally, Unreadable,
-    read_line, write_answer, write_end,
+    CostOutcome, InvalidUpdate, Line, LineBuffer, MAX_LINE_BYTES, OutcomeCounts, ParsedUpdate,
+    Receipt, read_line, write_acknowledgement, write_stream_end,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// What has arrived is read up to about this much before others get their turn.
-const READ_AT_ONCE_BYTES: usize = 32 << 10;
+const READ_BATCH_BYTES: usize = 32 << 10;
 /// A stream on which nothing arrives for this long is ended.
-const IDLE_LIMIT: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// A client that takes no acknowledgement for this long is cut off.
-const STALL_LIMIT: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an update waits for room in its session.
-const PATIENCE: Duration = Duration::from_secs(30);
+const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Things of which a stream is warned once each; of more it is not warned.
-const WARNINGS_MAX: usize = 64;
+const MAX_WARNINGS: usize = 64;
 
 /// The response that works the lines of a request in and acknowledges them.
-pub fn answer_lines(
+pub fn handle_ndjson(
     request: &HttpRequest,
     payload: Payload,
     access: Access,
-    addressed: Addressed,
-    place: Option<StreamPlace>,
+    params: CostParams,
+    permit: Option<StreamPermit>,
 ) -> HttpResponse {
     let connection = request.conn_data::<Connection>().cloned();
-    let (acknowledgements, taken) = mpsc::channel(1);
-    let lines = CostLines {
-        access_ended: access.clone().ended().boxed_local(),
-        _place: place,
+    let (acknowledgements, receiver) = mpsc::channel(1);
+    let cost_stream = CostStream {
+        access_revoked: access.clone().revoked().boxed_local(),
+        _permit: permit,
         access,
-        addressed,
+        params,
         payload,
-        has_ended: false,
-        buffer: LineBuffer::new(LINE_BYTES_MAX),
-        room: None,
+        is_body_finished: false,
+        buffer: LineBuffer::new(MAX_LINE_BYTES),
+        meter: None,
         waited: Duration::ZERO,
-        deliveries: PendingUpdates::default(),
+        pending: PendingUpdates::default(),
         warned: BTreeSet::new(),
-        tally: Tally::default(),
+        counts: OutcomeCounts::default(),
         acknowledgements,
-        share: connection.as_ref().map(Connection::share),
+        stream_guard: connection.as_ref().map(Connection::track_stream),
         connection,
     };
-    let serving = AbortOnDrop(actix_web::rt::spawn(lines.serve()));
-    let body = stream::unfold((taken, serving), |(mut taken, serving)| async move {
-        taken.recv().await.map(|chunk| (Ok::<Bytes, Infallible>(chunk), (taken, serving)))
+    let task = AbortOnDrop(actix_web::rt::spawn(cost_stream.serve()));
+    let body = stream::unfold((receiver, task), |(mut receiver, task)| async move {
+        receiver.recv().await.map(|chunk| (Ok::<Bytes, Infallible>(chunk), (receiver, task)))
     });
     HttpResponse::Ok()
         .content_type("application/x-ndjson")
@@ -81,66 +81,66 @@ pub fn answer_lines(
 }
 
 /// The lines of one request on their way in, and their acknowledgements on their way out.
-struct CostLines {
+struct CostStream {
     access: Access,
-    access_ended: LocalBoxFuture<'static, Problem>,
-    _place: Option<StreamPlace>,
-    addressed: Addressed,
+    access_revoked: LocalBoxFuture<'static, Problem>,
+    _permit: Option<StreamPermit>,
+    params: CostParams,
     payload: Payload,
-    has_ended: bool,
+    is_body_finished: bool,
     buffer: LineBuffer,
     /// For a line that is longer than what is read at once.
-    room: Option<BodyMeter>,
+    meter: Option<BodyMeter>,
     /// For how long more of it was waited for since that was last looked at.
     waited: Duration,
-    deliveries: PendingUpdates,
+    pending: PendingUpdates,
     /// Pointers of the warnings that were given.
     warned: BTreeSet<String>,
-    tally: Tally,
+    counts: OutcomeCounts,
     acknowledgements: mpsc::Sender<Bytes>,
-    share: Option<ConnectionShare>,
+    stream_guard: Option<StreamGuard>,
     connection: Option<Connection>,
 }
 
 /// The client is gone, or takes nothing.
-struct Gone;
+struct Disconnected;
 
 /// What a stream waits for.
 enum Event {
     /// Sessions have answered.
-    Answered,
+    BatchCompleted,
     /// A piece of the body, or its end.
-    Arrived(Option<Result<Bytes, PayloadError>>),
+    Chunk(Option<Result<Bytes, PayloadError>>),
     /// Nothing for a long time.
     Idle,
     /// The sender may send no more.
-    AccessEnded(Problem),
+    AccessRevoked(Problem),
 }
 
 /// A line that was cut from the stream.
 #[expect(clippy::large_enum_variant, reason = "nearly every line is of the large kind")]
-enum Cut {
-    Read(ReadUpdate),
+enum SplitLine {
+    Parsed(ParsedUpdate),
     /// Too large to be read where it arrived.
     Large(Vec<u8>),
 }
 
-impl CostLines {
+impl CostStream {
     async fn serve(mut self) {
-        if let Ok(problem) = self.work().await {
+        if let Ok(problem) = self.run().await {
             let mut end = vec![];
-            write_end(&mut end, self.tally, problem.as_ref());
+            write_stream_end(&mut end, self.counts, problem.as_ref());
             // A client that left before the end needs none.
-            if self.send(end).await.is_ok() && !self.has_ended {
-                self.stop_sender();
-                throw_away(self.payload, &self.access.clock);
+            if self.send(end).await.is_ok() && !self.is_body_finished {
+                self.close_after_linger();
+                discard_body(self.payload, &self.access.clock);
             }
         }
     }
 
     /// Shuts the connection of a sender that goes on after the end, when it has had time to read why.
-    fn stop_sender(&mut self) {
-        drop(self.share.take());
+    fn close_after_linger(&mut self) {
+        drop(self.stream_guard.take());
         if let Some(connection) = self.connection.take() {
             let linger = self.access.clock.sleep(LINGER);
             actix_web::rt::spawn(async move {
@@ -151,30 +151,30 @@ impl CostLines {
     }
 
     /// Works until the stream ends; the answer is why, if not because the sender ended it.
-    async fn work(&mut self) -> Result<Option<Problem>, Gone> {
+    async fn run(&mut self) -> Result<Option<Problem>, Disconnected> {
         loop {
-            let closed = self.go_on().await?;
-            if closed.is_some() && self.addressed.session.is_some() {
-                return Ok(closed);
+            let fatal_error = self.flush_pending().await?;
+            if fatal_error.is_some() && self.params.session.is_some() {
+                return Ok(fatal_error);
             }
-            if self.has_ended && self.deliveries.is_empty() {
+            if self.is_body_finished && self.pending.is_empty() {
                 return Ok(None);
             }
-            let (begun, may_read) = (self.access.clock.now(), self.may_read());
+            let (started, can_read) = (self.access.clock.now(), self.can_read());
             let event = self.next_event().await;
-            if may_read {
-                self.waited += self.access.clock.now().since(begun);
+            if can_read {
+                self.waited += self.access.clock.now().since(started);
             }
             match event {
-                Event::Answered => {}
-                Event::Arrived(piece) => {
-                    if let Err(problem) = self.take(piece).await {
-                        return self.end_with(problem).await;
+                Event::BatchCompleted => {}
+                Event::Chunk(chunk) => {
+                    if let Err(problem) = self.read_chunks(chunk).await {
+                        return self.drain_and_fail(problem).await;
                     }
                 }
-                Event::AccessEnded(problem) => return self.end_with(problem).await,
+                Event::AccessRevoked(problem) => return self.drain_and_fail(problem).await,
                 Event::Idle => {
-                    let detail = format!("nothing arrived for {} s", IDLE_LIMIT.as_secs());
+                    let detail = format!("nothing arrived for {} s", IDLE_TIMEOUT.as_secs());
                     return Ok(Some(Problem::new(ProblemKind::BodyTimeout, detail)));
                 }
             }
@@ -182,46 +182,47 @@ impl CostLines {
     }
 
     /// What was taken before the problem counts, and is answered.
-    async fn end_with(&mut self, problem: Problem) -> Result<Option<Problem>, Gone> {
+    async fn drain_and_fail(&mut self, problem: Problem) -> Result<Option<Problem>, Disconnected> {
         loop {
-            self.go_on().await?;
-            if self.deliveries.is_empty() {
+            self.flush_pending().await?;
+            if self.pending.is_empty() {
                 return Ok(Some(problem));
             }
-            self.deliveries.answered(&self.access.clock).await;
+            self.pending.wait_for_batch(&self.access.clock).await;
         }
     }
 
     /// Acknowledges what has its answer and sends sessions what waits for them; tells why one of them takes no
     /// changes any more, if that is so.
-    async fn go_on(&mut self) -> Result<Option<Problem>, Gone> {
-        let answered = self.deliveries.take_answered();
-        self.acknowledge(answered).await?;
+    async fn flush_pending(&mut self) -> Result<Option<Problem>, Disconnected> {
+        let completed = self.pending.take_completed();
+        self.acknowledge(completed).await?;
         let access = &self.access;
-        self.deliveries.send(|target, updates| deliver(access.clone(), target, updates, PATIENCE));
-        Ok(self.deliveries.take_closed())
+        self.pending
+            .send(|target, updates| deliver(access.clone(), target, updates, BACKPRESSURE_TIMEOUT));
+        Ok(self.pending.take_fatal_error())
     }
 
-    fn may_read(&self) -> bool {
-        !self.has_ended && self.deliveries.has_room()
+    fn can_read(&self) -> bool {
+        !self.is_body_finished && self.pending.has_capacity()
     }
 
     /// Waits for answers, and for the next piece where there is room for it.
     async fn next_event(&mut self) -> Event {
-        let may_read = self.may_read();
-        let is_idle = self.deliveries.is_empty();
-        let mut idle = pin!(self.access.clock.sleep(IDLE_LIMIT));
-        let mut answered = pin!(self.deliveries.answered(&self.access.clock));
-        let (payload, access_ended) = (&mut self.payload, &mut self.access_ended);
+        let can_read = self.can_read();
+        let is_idle = self.pending.is_empty();
+        let mut idle = pin!(self.access.clock.sleep(IDLE_TIMEOUT));
+        let mut completed = pin!(self.pending.wait_for_batch(&self.access.clock));
+        let (payload, access_revoked) = (&mut self.payload, &mut self.access_revoked);
         poll_fn(|context| {
-            if let Poll::Ready(problem) = access_ended.poll_unpin(context) {
-                return Poll::Ready(Event::AccessEnded(problem));
+            if let Poll::Ready(problem) = access_revoked.poll_unpin(context) {
+                return Poll::Ready(Event::AccessRevoked(problem));
             }
-            if answered.as_mut().poll(context).is_ready() {
-                return Poll::Ready(Event::Answered);
+            if completed.as_mut().poll(context).is_ready() {
+                return Poll::Ready(Event::BatchCompleted);
             }
-            if may_read && let Poll::Ready(piece) = payload.poll_next_unpin(context) {
-                return Poll::Ready(Event::Arrived(piece));
+            if can_read && let Poll::Ready(chunk) = payload.poll_next_unpin(context) {
+                return Poll::Ready(Event::Chunk(chunk));
             }
             if is_idle && idle.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Event::Idle);
@@ -232,19 +233,22 @@ impl CostLines {
     }
 
     /// Takes a piece of the body, and what has arrived behind it.
-    async fn take(&mut self, piece: Option<Result<Bytes, PayloadError>>) -> Result<(), Problem> {
-        let (mut next, mut taken) = (Some(piece), 0);
-        while let Some(piece) = next {
-            let Some(piece) = piece else {
-                self.has_ended = true;
-                return self.cut(None).await;
+    async fn read_chunks(
+        &mut self,
+        chunk: Option<Result<Bytes, PayloadError>>,
+    ) -> Result<(), Problem> {
+        let (mut next, mut bytes_read) = (Some(chunk), 0);
+        while let Some(chunk) = next {
+            let Some(chunk) = chunk else {
+                self.is_body_finished = true;
+                return self.split_lines(None).await;
             };
-            let piece = piece.map_err(|error| {
+            let chunk = chunk.map_err(|error| {
                 Problem::new(ProblemKind::MalformedBody, format!("the body broke off: {error}"))
             })?;
-            taken += piece.len();
-            self.cut(Some(&piece)).await?;
-            if taken >= READ_AT_ONCE_BYTES || !self.deliveries.has_room() {
+            bytes_read += chunk.len();
+            self.split_lines(Some(&chunk)).await?;
+            if bytes_read >= READ_BATCH_BYTES || !self.pending.has_capacity() {
                 tokio::task::yield_now().await;
                 break;
             }
@@ -254,95 +258,103 @@ impl CostLines {
     }
 
     /// Cuts a piece into lines, or the last line from what is left, and gathers them.
-    async fn cut(&mut self, piece: Option<&[u8]>) -> Result<(), Problem> {
-        let session = self.addressed.session;
-        let mut cut = vec![];
-        let keep = |line: Line<'_>| {
-            let read = match line.text {
-                Some(text) if text.len() > DECODED_IN_PLACE_BYTES => Cut::Large(text.to_vec()),
-                Some(text) => Cut::Read(read_line(text, session)),
-                None => Cut::Read(Err(Unreadable::boxed(Receipt::default(), too_long()))),
+    async fn split_lines(&mut self, chunk: Option<&[u8]>) -> Result<(), Problem> {
+        let session = self.params.session;
+        let mut split_lines = vec![];
+        let on_line = |line: Line<'_>| {
+            let parsed = match line.text {
+                Some(text) if text.len() > MAX_INLINE_DECODE_BYTES => {
+                    SplitLine::Large(text.to_vec())
+                }
+                Some(text) => SplitLine::Parsed(read_line(text, session)),
+                None => SplitLine::Parsed(Err(InvalidUpdate::boxed(
+                    Receipt::default(),
+                    line_too_long(),
+                ))),
             };
-            cut.push((line.number, read));
+            split_lines.push((line.number, parsed));
         };
-        match piece {
-            Some(piece) => self.buffer.feed(piece, keep),
-            None => self.buffer.finish(keep),
+        match chunk {
+            Some(chunk) => self.buffer.feed(chunk, on_line),
+            None => self.buffer.finish(on_line),
         }
-        for (number, read) in cut {
-            let read = match read {
-                Cut::Read(read) => read,
-                Cut::Large(text) => {
-                    self.access.intake.decode_piece(move || read_line(&text, session)).await?
+        for (number, parsed) in split_lines {
+            let parsed = match parsed {
+                SplitLine::Parsed(parsed) => parsed,
+                SplitLine::Large(text) => {
+                    self.access
+                        .decoder
+                        .decode_in_background(move || read_line(&text, session))
+                        .await?
                 }
             };
-            self.deliveries.push(Some(number), read);
+            self.pending.push(Some(number), parsed);
         }
-        let (held, waited) = (self.buffer.bytes_held(), std::mem::take(&mut self.waited));
-        if held <= READ_AT_ONCE_BYTES {
-            self.room = None;
+        let (buffered, waited) = (self.buffer.buffered_bytes(), std::mem::take(&mut self.waited));
+        if buffered <= READ_BATCH_BYTES {
+            self.meter = None;
         } else {
             // What was waited for before such a line began does not count.
-            if let Some(room) = &mut self.room {
-                room.note_arrived(piece.map_or(0, <[u8]>::len), waited)?;
+            if let Some(meter) = &mut self.meter {
+                meter.record_progress(chunk.map_or(0, <[u8]>::len), waited)?;
             }
-            let room = self.room.get_or_insert_with(|| self.access.intake.meter());
-            room.hold(held)?;
+            let meter = self.meter.get_or_insert_with(|| self.access.decoder.new_meter());
+            meter.reserve(buffered)?;
         }
         Ok(())
     }
 
-    async fn acknowledge(&mut self, answered: Vec<Answered>) -> Result<(), Gone> {
-        let mut text = Vec::with_capacity(96 * answered.len());
-        for (line, mut receipt, answer) in answered {
-            self.tally.count(&answer);
-            let is_refused = matches!(answer, CostAnswer::Rejected(_));
-            if self.addressed.acknowledge == Acknowledge::Refused && !is_refused {
+    async fn acknowledge(&mut self, completed: Vec<CompletedUpdate>) -> Result<(), Disconnected> {
+        let mut text = Vec::with_capacity(96 * completed.len());
+        for (line, mut receipt, outcome) in completed {
+            self.counts.record(&outcome);
+            let is_rejected = matches!(outcome, CostOutcome::Rejected(_));
+            if self.params.acknowledge == AckMode::Rejected && !is_rejected {
                 continue;
             }
             if !receipt.warnings.is_empty() {
                 receipt.warnings.retain(|warning| {
-                    self.warned.len() < WARNINGS_MAX && self.warned.insert(warning.pointer.clone())
+                    self.warned.len() < MAX_WARNINGS && self.warned.insert(warning.pointer.clone())
                 });
             }
-            write_answer(&mut text, line, &receipt, &answer);
+            write_acknowledgement(&mut text, line, &receipt, &outcome);
             text.push(b'\n');
         }
         self.send(text).await
     }
 
     /// Waits until the client takes `text`, but not for longer than it may stall.
-    async fn send(&mut self, text: Vec<u8>) -> Result<(), Gone> {
+    async fn send(&mut self, text: Vec<u8>) -> Result<(), Disconnected> {
         if text.is_empty() {
             return Ok(());
         }
-        let Self { acknowledgements, deliveries, access, .. } = self;
-        let stalled = pin!(access.clock.sleep(STALL_LIMIT));
+        let Self { acknowledgements, pending, access, .. } = self;
+        let stalled = pin!(access.clock.sleep(STALL_TIMEOUT));
         let sending = pin!(acknowledgements.send(Bytes::from(text)));
         let mut sending = select(sending, stalled);
         let sent = loop {
             // What is out goes on: others may wait for a session that is being fetched for this one.
-            match select(&mut sending, pin!(deliveries.answered(&access.clock))).await {
+            match select(&mut sending, pin!(pending.wait_for_batch(&access.clock))).await {
                 Either::Left((Either::Left((sent, _)), _)) => break Some(sent),
                 Either::Left((Either::Right(_), _)) => break None,
                 Either::Right(_) => {}
             }
         };
         match sent {
-            Some(sent) => sent.map_err(|_| Gone),
+            Some(sent) => sent.map_err(|_| Disconnected),
             None => {
-                drop(self.share.take());
+                drop(self.stream_guard.take());
                 if let Some(connection) = &self.connection {
                     connection.shut_down_if_unused();
                 }
-                Err(Gone)
+                Err(Disconnected)
             }
         }
     }
 }
 
-fn too_long() -> Problem {
-    let detail = format!("a line may have {LINE_BYTES_MAX} bytes, this one has more");
+fn line_too_long() -> Problem {
+    let detail = format!("a line may have {MAX_LINE_BYTES} bytes, this one has more");
     Problem::new(ProblemKind::BodyTooLarge, detail)
-        .with_way_out("send the update as the body of a request of its own (application/json)")
+        .with_hint("send the update as the body of a request of its own (application/json)")
 }

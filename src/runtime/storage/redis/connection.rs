@@ -7,83 +7,85 @@ use ::redis::{Client, Cmd, ConnectionLike, ErrorKind, RedisError, RedisResult, V
 
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::runtime::storage::StorageFault;
+use crate::runtime::storage::StorageError;
 
 /// Time to reach a Redis, and for one answer. An update may wait for ten seconds, in which there is time to try twice.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-const ANSWER_LIMIT: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// One that did not answer in time is left alone for so long, so that not everybody waits for it in turn.
-const TIME_OUT: Duration = Duration::from_secs(1);
+const TIMEOUT_COOLDOWN: Duration = Duration::from_secs(1);
 
 /// `XADD … NOMKSTREAM` and `XTRIM … MINID` came with it.
-const VERSION_MIN: (u32, u32) = (6, 2);
+const MIN_VERSION: (u32, u32) = (6, 2);
 
-pub type Answer = Result<Value, StorageFault>;
+pub type Reply = Result<Value, StorageError>;
 
 /// Connected to when something is asked, and again after a failure.
-pub struct Link {
+pub struct RedisConnection {
     target: Target,
-    open: Option<Open>,
-    was_opened: bool,
+    open: Option<OpenConnection>,
+    reconnected: bool,
     clock: Clock,
     /// When it last did not answer in time.
-    hung: Option<Moment>,
+    timed_out_at: Option<Moment>,
     pub warnings: Vec<String>,
 }
 
 #[derive(Clone)]
 enum Target {
-    One(Client),
+    Standalone(Client),
     Cluster(ClusterClient),
 }
 
-enum Open {
-    One(Box<::redis::Connection>),
+enum OpenConnection {
+    Standalone(Box<::redis::Connection>),
     Cluster(Box<ClusterConnection>),
 }
 
-impl Link {
+impl RedisConnection {
     /// # Errors
     /// The address is none, nobody answers there, or what answers cannot keep sessions.
-    pub fn open(address: &str) -> Result<Self, StorageFault> {
+    pub fn open(address: &str) -> Result<Self, StorageError> {
         // Another part of the process may have chosen before, which is as good.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let target = Target::One(Client::open(address).map_err(fault)?);
+        let target = Target::Standalone(Client::open(address).map_err(to_storage_error)?);
         let (clock, warnings) = (Clock::system(), vec![]);
-        let mut link = Self { target, open: None, was_opened: false, clock, hung: None, warnings };
-        let info: String = read(link.ask_one(&::redis::cmd("INFO"))?)?;
-        link.warnings = inspect(&info)?;
-        if value_of(&info, "cluster_enabled") == Some("1") {
+        let mut connection =
+            Self { target, open: None, reconnected: false, clock, timed_out_at: None, warnings };
+        let info: String = parse_reply(connection.query(&::redis::cmd("INFO"))?)?;
+        connection.warnings = check_server_info(&info)?;
+        if info_field(&info, "cluster_enabled") == Some("1") {
             let client = ClusterClient::builder([address])
-                .connection_timeout(CONNECT_LIMIT)
-                .response_timeout(ANSWER_LIMIT)
+                .connection_timeout(CONNECT_TIMEOUT)
+                .response_timeout(REPLY_TIMEOUT)
                 .build();
-            (link.target, link.open) = (Target::Cluster(client.map_err(fault)?), None);
+            (connection.target, connection.open) =
+                (Target::Cluster(client.map_err(to_storage_error)?), None);
         }
-        Ok(link)
+        Ok(connection)
     }
 
     /// One more link to the same Redis. It connects when it is first asked.
-    pub fn another(&self) -> Self {
+    pub fn duplicate(&self) -> Self {
         let (target, clock) = (self.target.clone(), self.clock.clone());
-        Self { target, open: None, was_opened: false, clock, hung: None, warnings: vec![] }
+        Self { target, open: None, reconnected: false, clock, timed_out_at: None, warnings: vec![] }
     }
 
     /// Waits until enough replicas have what was sent.
     ///
     /// # Errors
     /// Too few have it in time.
-    pub fn await_replicas(&mut self, replicas: u32) -> Result<(), StorageFault> {
-        const PATIENCE_MS: u64 = 2_000;
+    pub fn await_replicas(&mut self, replicas: u32) -> Result<(), StorageError> {
+        const WAIT_TIMEOUT_MS: u64 = 2_000;
         if replicas == 0 {
             return Ok(());
         }
         let mut wait = ::redis::cmd("WAIT");
-        wait.arg(replicas).arg(PATIENCE_MS);
-        let found: u32 = read(self.ask_one(&wait)?)?;
-        let lacking = || StorageFault::new(format!("{found} of {replicas} replicas have it"));
-        if found < replicas { Err(lacking()) } else { Ok(()) }
+        wait.arg(replicas).arg(WAIT_TIMEOUT_MS);
+        let found: u32 = parse_reply(self.query(&wait)?)?;
+        let too_few = || StorageError::new(format!("{found} of {replicas} replicas have it"));
+        if found < replicas { Err(too_few()) } else { Ok(()) }
     }
 
     pub fn is_cluster(&self) -> bool {
@@ -91,13 +93,13 @@ impl Link {
     }
 
     /// Whether what was written before may be gone: it was connected to anew, or may have been without a word.
-    pub fn is_doubtful(&self) -> bool {
-        self.was_opened || self.is_cluster()
+    pub fn may_have_lost_data(&self) -> bool {
+        self.reconnected || self.is_cluster()
     }
 
     /// Whether it was connected to since this was asked last.
-    pub fn was_opened(&mut self) -> bool {
-        std::mem::take(&mut self.was_opened)
+    pub fn take_reconnected(&mut self) -> bool {
+        std::mem::take(&mut self.reconnected)
     }
 
     /// Runs these, one after the other. Where a connection had broken since it was last used they are sent twice, so
@@ -105,66 +107,71 @@ impl Link {
     ///
     /// # Errors
     /// It cannot be told whether any was run.
-    pub fn ask(&mut self, commands: &[Cmd]) -> Result<Vec<Answer>, StorageFault> {
+    pub fn query_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
         if commands.is_empty() {
             return Ok(vec![]);
         }
-        if self.hung.is_some_and(|hung| self.clock.now().since(hung) < TIME_OUT) {
-            return Err(StorageFault::new("the Redis did not answer a moment ago"));
+        if self
+            .timed_out_at
+            .is_some_and(|timed_out_at| self.clock.now().since(timed_out_at) < TIMEOUT_COOLDOWN)
+        {
+            return Err(StorageError::new("the Redis did not answer a moment ago"));
         }
-        let answers = self.run(commands);
-        if answers.as_ref().is_err_and(RedisError::is_timeout) {
-            self.hung = Some(self.clock.now());
+        let replies = self.run(commands);
+        if replies.as_ref().is_err_and(RedisError::is_timeout) {
+            self.timed_out_at = Some(self.clock.now());
         }
-        answers.map_err(fault)
+        replies.map_err(to_storage_error)
     }
 
-    fn run(&mut self, commands: &[Cmd]) -> RedisResult<Vec<Answer>> {
+    fn run(&mut self, commands: &[Cmd]) -> RedisResult<Vec<Reply>> {
         if let Some(mut open) = self.open.take() {
             match open.run(commands) {
                 Err(error) if is_broken(&error) && !error.is_timeout() => {}
                 Err(error) if is_broken(&error) => return Err(error),
-                answers => {
+                replies => {
                     self.open = Some(open);
-                    return answers;
+                    return replies;
                 }
             }
         }
         let mut open = self.target.connect()?;
-        self.was_opened = true;
-        let answers = open.run(commands);
-        if !answers.as_ref().is_err_and(is_broken) {
+        self.reconnected = true;
+        let replies = open.run(commands);
+        if !replies.as_ref().is_err_and(is_broken) {
             self.open = Some(open);
         }
-        answers
+        replies
     }
 
     /// # Errors
     /// It was not run, or nobody can tell.
-    pub fn ask_one(&mut self, command: &Cmd) -> Answer {
-        let answer = self.ask(std::slice::from_ref(command))?.pop();
-        answer.unwrap_or_else(|| Err(StorageFault::new("there was no answer")))
+    pub fn query(&mut self, command: &Cmd) -> Reply {
+        let reply = self.query_all(std::slice::from_ref(command))?.pop();
+        reply.unwrap_or_else(|| Err(StorageError::new("there was no answer")))
     }
 }
 
 impl Target {
-    fn connect(&self) -> RedisResult<Open> {
+    fn connect(&self) -> RedisResult<OpenConnection> {
         match self {
-            Self::One(client) => {
-                let connection = client.get_connection_with_timeout(CONNECT_LIMIT)?;
-                connection.set_read_timeout(Some(ANSWER_LIMIT))?;
-                connection.set_write_timeout(Some(ANSWER_LIMIT))?;
-                Ok(Open::One(Box::new(connection)))
+            Self::Standalone(client) => {
+                let connection = client.get_connection_with_timeout(CONNECT_TIMEOUT)?;
+                connection.set_read_timeout(Some(REPLY_TIMEOUT))?;
+                connection.set_write_timeout(Some(REPLY_TIMEOUT))?;
+                Ok(OpenConnection::Standalone(Box::new(connection)))
             }
-            Self::Cluster(client) => Ok(Open::Cluster(Box::new(client.get_connection()?))),
+            Self::Cluster(client) => {
+                Ok(OpenConnection::Cluster(Box::new(client.get_connection()?)))
+            }
         }
     }
 }
 
-impl Open {
-    fn run(&mut self, commands: &[Cmd]) -> RedisResult<Vec<Answer>> {
-        let answers = match self {
-            Self::One(connection) => {
+impl OpenConnection {
+    fn run(&mut self, commands: &[Cmd]) -> RedisResult<Vec<Reply>> {
+        let replies = match self {
+            Self::Standalone(connection) => {
                 let packed = commands.iter().map(Cmd::get_packed_command);
                 let packed = packed.collect::<Vec<_>>().concat();
                 connection.req_packed_commands(&packed, 0, commands.len())?
@@ -175,50 +182,56 @@ impl Open {
                     pipeline.add_command(command.clone());
                 }
                 match pipeline.query::<Vec<Value>>(connection) {
-                    Ok(answers) => answers,
+                    Ok(replies) => replies,
                     Err(error) if is_broken(&error) => return Err(error),
                     // One was refused: each is to say so for itself.
-                    Err(_) => return one_by_one(connection, commands),
+                    Err(_) => return run_individually(connection, commands),
                 }
             }
         };
-        Ok(answers.into_iter().map(|answer| answer.extract_error().map_err(fault)).collect())
+        Ok(replies
+            .into_iter()
+            .map(|reply| reply.extract_error().map_err(to_storage_error))
+            .collect())
     }
 }
 
-fn one_by_one(connection: &mut ClusterConnection, commands: &[Cmd]) -> RedisResult<Vec<Answer>> {
-    let answers = commands.iter().map(|command| match connection.req_command(command) {
+fn run_individually(
+    connection: &mut ClusterConnection,
+    commands: &[Cmd],
+) -> RedisResult<Vec<Reply>> {
+    let replies = commands.iter().map(|command| match connection.req_command(command) {
         Err(error) if is_broken(&error) => Err(error),
-        answer => Ok(answer.map_err(fault)),
+        reply => Ok(reply.map_err(to_storage_error)),
     });
-    answers.collect()
+    replies.collect()
 }
 
 /// The answer as what it should be.
 ///
 /// # Errors
 /// It is something else.
-pub fn read<T: ::redis::FromRedisValue>(answer: Value) -> Result<T, StorageFault> {
-    ::redis::from_redis_value(answer).map_err(StorageFault::new)
+pub fn parse_reply<T: ::redis::FromRedisValue>(reply: Value) -> Result<T, StorageError> {
+    ::redis::from_redis_value(reply).map_err(StorageError::new)
 }
 
 /// What whoever runs this Redis should know.
-fn inspect(info: &str) -> Result<Vec<String>, StorageFault> {
-    let refused = |what: String| Err(StorageFault::Failed(what));
-    let version = value_of(info, "redis_version").unwrap_or("of no known version");
+fn check_server_info(info: &str) -> Result<Vec<String>, StorageError> {
+    let rejected = |message: String| Err(StorageError::Failed(message));
+    let version = info_field(info, "redis_version").unwrap_or("of no known version");
     let mut parts = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
-    if (parts.next().unwrap_or(0), parts.next().unwrap_or(0)) < VERSION_MIN {
-        return refused(format!("it is Redis {version}, and 6.2 or later is needed"));
+    if (parts.next().unwrap_or(0), parts.next().unwrap_or(0)) < MIN_VERSION {
+        return rejected(format!("it is Redis {version}, and 6.2 or later is needed"));
     }
-    if value_of(info, "role") == Some("slave") {
-        let primary = [value_of(info, "master_host"), value_of(info, "master_port")];
+    if info_field(info, "role") == Some("slave") {
+        let primary = [info_field(info, "master_host"), info_field(info, "master_port")];
         let [host, port] = primary.map(Option::unwrap_or_default);
-        return refused(format!(
+        return rejected(format!(
             "it is a replica, which takes no changes; name its primary, {host}:{port}"
         ));
     }
-    let policy = value_of(info, "maxmemory_policy").unwrap_or("noeviction");
-    let is_limited = value_of(info, "maxmemory").is_some_and(|limit| limit != "0");
+    let policy = info_field(info, "maxmemory_policy").unwrap_or("noeviction");
+    let is_limited = info_field(info, "maxmemory").is_some_and(|limit| limit != "0");
     Ok(match is_limited && policy != "noeviction" {
         true => vec![format!(
             "the Redis may throw sessions away when its memory is full (maxmemory-policy is {policy}): set it to noeviction"
@@ -227,7 +240,7 @@ fn inspect(info: &str) -> Result<Vec<String>, StorageFault> {
     })
 }
 
-fn value_of<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
@@ -237,12 +250,12 @@ fn is_broken(error: &RedisError) -> bool {
 }
 
 /// Without the address, which may hold a password.
-pub fn fault(error: RedisError) -> StorageFault {
+pub fn to_storage_error(error: RedisError) -> StorageError {
     match error.kind() {
-        ErrorKind::InvalidClientConfig => StorageFault::new(
+        ErrorKind::InvalidClientConfig => StorageError::new(
             "the address is not of the form redis://[user:password@]host[:port][/database]",
         ),
-        _ => StorageFault::new(error),
+        _ => StorageError::new(error),
     }
 }
 
@@ -251,12 +264,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_keep_sessions_is_refused_and_what_may_lose_them_is_told() {
-        let check = |info: &str, expected: Result<usize, &str>| match (inspect(info), expected) {
-            (Ok(warnings), Ok(count)) => assert_eq!(warnings.len(), count, "{info}"),
-            (Err(fault), Err(part)) => assert!(fault.to_string().contains(part), "{fault}"),
-            (found, _) => panic!("{found:?} of {info}"),
-        };
+    fn unsupported_servers_are_rejected_and_eviction_policies_warn() {
+        let check =
+            |info: &str, expected: Result<usize, &str>| match (check_server_info(info), expected) {
+                (Ok(warnings), Ok(count)) => assert_eq!(warnings.len(), count, "{info}"),
+                (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
+                (found, _) => panic!("{found:?} of {info}"),
+            };
         let usual =
             "redis_version:7.0.15\r\nrole:master\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction";
         check(usual, Ok(0));

@@ -14,10 +14,10 @@ use ::redis::{Cmd, cmd};
 
 use crate::ids::FeedPosition;
 use crate::runtime::feed_log::{
-    Appended, ENTRY_BYTES, Entry, FEED_BYTES_MAX, FEEDS_MAX, FeedFault, FeedId, FeedLog,
-    FeedVerdict, NewEntry, PAGE_BYTES, Page,
+    AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
+    MAX_FEED_BYTES, MAX_FEEDS, NewEntry, PAGE_BYTES, Page,
 };
-use crate::runtime::storage::redis::connection::{Link, read};
+use crate::runtime::storage::redis::connection::{RedisConnection, parse_reply};
 
 /// What both scripts begin with.
 const PRELUDE: &str = "
@@ -92,11 +92,11 @@ return {text(head), found}
 ";
 
 /// What a script returns: the head of the feed, and something of each entry.
-type Returned<T> = (u64, Vec<T>);
+type ScriptReply<T> = (u64, Vec<T>);
 
 /// The feeds of all nodes that share a Redis.
 pub struct RedisFeeds {
-    pub link: Link,
+    pub connection: RedisConnection,
     /// Feeds that are not written for this long vanish.
     pub time_to_live: Duration,
     /// How many replicas must have an entry before it counts as appended.
@@ -110,34 +110,36 @@ impl RedisFeeds {
         let [log, index] = ["log", "index"].map(|part| format!("{feeds}:{}:{part}", feed.name));
         let mut script = cmd("EVAL");
         script.arg([PRELUDE, body].concat()).arg(3).arg(feeds).arg(log).arg(index);
-        script.arg(self.time_to_live.as_millis() as u64).arg(ENTRY_BYTES);
+        script.arg(self.time_to_live.as_millis() as u64).arg(ENTRY_OVERHEAD_BYTES);
         script
     }
 }
 
 impl FeedLog for RedisFeeds {
-    fn append(&mut self, feed: &FeedId, entries: Vec<NewEntry>) -> Result<Appended, FeedFault> {
+    fn append(&mut self, feed: &FeedId, entries: Vec<NewEntry>) -> Result<AppendResult, FeedError> {
         let mut script = self.script(APPEND, feed);
-        script.arg(FEEDS_MAX).arg(FEED_BYTES_MAX);
-        for NewEntry { name, content, record } in entries {
-            script.arg(&name.to_le_bytes()[..]).arg(&content.to_le_bytes()[..]).arg(record);
+        script.arg(MAX_FEEDS).arg(MAX_FEED_BYTES);
+        for NewEntry { key, content_digest, record } in entries {
+            script.arg(&key.to_le_bytes()[..]).arg(&content_digest.to_le_bytes()[..]).arg(record);
         }
-        let returned: Option<Returned<(u64, bool, bool)>> = read(self.link.ask_one(&script)?)?;
-        let (head, found) = returned.ok_or_else(|| FeedFault::TooMany(feed.name.clone()))?;
-        self.link.await_replicas(self.replicas)?;
-        let verdicts =
-            found.into_iter().map(|(at, was_known, is_same)| match (was_known, is_same) {
-                (false, _) => FeedVerdict::Accepted(FeedPosition(at)),
-                (true, true) => FeedVerdict::Duplicate(FeedPosition(at)),
-                (true, false) => FeedVerdict::NameTaken(FeedPosition(at)),
+        let reply: Option<ScriptReply<(u64, bool, bool)>> =
+            parse_reply(self.connection.query(&script)?)?;
+        let (head, found) = reply.ok_or_else(|| FeedError::TooMany(feed.name.clone()))?;
+        self.connection.await_replicas(self.replicas)?;
+        let outcomes =
+            found.into_iter().map(|(position, was_known, is_same)| match (was_known, is_same) {
+                (false, _) => AppendOutcome::Accepted(FeedPosition(position)),
+                (true, true) => AppendOutcome::Duplicate(FeedPosition(position)),
+                (true, false) => AppendOutcome::Conflict(FeedPosition(position)),
             });
-        Ok(Appended { head: FeedPosition(head), verdicts: verdicts.collect() })
+        Ok(AppendResult { head: FeedPosition(head), outcomes: outcomes.collect() })
     }
 
-    fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Page, FeedFault> {
+    fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Page, FeedError> {
         let mut script = self.script(READ, feed);
         script.arg(after.0).arg(PAGE_BYTES);
-        let (head, found): Returned<(u64, u64, Vec<u8>)> = read(self.link.ask_one(&script)?)?;
+        let (head, found): ScriptReply<(u64, u64, Vec<u8>)> =
+            parse_reply(self.connection.query(&script)?)?;
         let entries = found.into_iter().map(|(previous, position, record)| Entry {
             previous: FeedPosition(previous),
             position: FeedPosition(position),

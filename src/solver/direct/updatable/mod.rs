@@ -3,8 +3,8 @@
 //! each touch only the columns on one path from a node to its root, whatever the condition of `A`; `A`
 //! may be asymmetric or indefinite.
 //!
-//! The way through the files: [`PathPlan`] orders and forecasts before anything is computed (`graph`,
-//! `tree`, `structure`), [`PathEngine`] holds the factor (`factor`), `y = L⁻¹ P b` and the reads
+//! The way through the files: [`FactorUpdatePlan`] orders and forecasts before anything is computed (`graph`,
+//! `tree`, `structure`), [`UpdatableFactor`] holds the factor (`factor`), `y = L⁻¹ P b` and the reads
 //! (`strategy`), works changes of `A` in (`rank_one`) and measures itself (`accuracy`). The loops that
 //! time is spent in stand in `groups`. When to use a path, and when to factorise anew, is decided by
 //! the caller.
@@ -13,18 +13,18 @@
 //! modified matrices*, Numerische Mathematik 7 (1965); Davis and Hager 1999 (paths of a modification).
 
 mod accuracy;
-mod engine;
-mod factor;
+mod elimination_tree;
+mod error;
 mod graph;
-mod groups;
-mod lanes;
+mod numeric;
 mod plan;
 mod rank_one;
-mod refusal;
-mod structure;
-mod tree;
+mod simd;
+mod substitution;
+mod symbolic;
 mod undo;
+mod updatable_factor;
 
-pub use engine::PathEngine;
-pub use plan::{PathForecast, PathLimits, PathPlan};
-pub use refusal::{ChangeRefusal, PathRefusal};
+pub use error::{FactorUpdateError, FactorizationError};
+pub use plan::{FactorUpdateForecast, FactorUpdateLimits, FactorUpdatePlan};
+pub use updatable_factor::UpdatableFactor;

@@ -5,26 +5,26 @@ use faer::dyn_stack::{MemBuffer, MemStack};
 use faer::sparse::SymbolicSparseColMatRef;
 use faer::sparse::linalg::amd;
 
+use super::elimination_tree;
+use super::error::FactorizationError;
 use super::graph::Graph;
-use super::refusal::PathRefusal;
-use super::structure::{self, Run, Structure};
-use super::tree;
+use super::symbolic::{self, Supernode, SymbolicFactor};
 use crate::direct::separator;
 use crate::sparse::system::Rows;
 
 /// What a plan may ask for.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct PathLimits {
+pub struct FactorUpdateLimits {
     /// For factor, structure and vectors, also while factorising anew.
     pub max_memory_bytes: u64,
     /// Additions and multiplications of a factorisation.
-    pub flops_max: f64,
+    pub max_flops: f64,
 }
 
 /// What a path engine costs. Entries are those of `L` below its diagonal; `M` has as many, and stored
 /// zeros count.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct PathForecast {
+pub struct FactorUpdateForecast {
     pub order: usize,
     pub entries: u64,
     /// Additions and multiplications of one factorisation.
@@ -33,60 +33,60 @@ pub struct PathForecast {
     pub memory_bytes: u64,
     pub peak_bytes: u64,
     /// Entries that a change or a read touches: the mean over all rows, and the most.
-    pub path_entries_mean: f64,
-    pub path_entries_max: u64,
+    pub mean_path_entries: f64,
+    pub max_path_entries: u64,
     /// Columns of the longest path.
-    pub path_columns_max: usize,
+    pub max_path_columns: usize,
 }
 
-/// An ordering with its structure, ready for [`PathEngine::factor`](super::PathEngine::factor).
+/// An ordering with its structure, ready for [`UpdatableFactor::factorize`](super::UpdatableFactor::factorize).
 #[derive(Debug)]
-pub struct PathPlan {
-    pub(super) structure: Structure,
-    forecast: PathForecast,
+pub struct FactorUpdatePlan {
+    pub(super) structure: SymbolicFactor,
+    forecast: FactorUpdateForecast,
 }
 
-impl PathPlan {
+impl FactorUpdatePlan {
     /// Orders `A + Aᵀ` by approximate minimum degree (Amestoy, Davis and Duff 1996; faer's) and counts.
     /// The counts cost O(nnz) after the ordering; the structure is built only where they fit.
     ///
     /// # Errors
-    /// [`PathRefusal::OutOfMemoryBudget`], [`OutOfWorkBudget`](PathRefusal::OutOfWorkBudget) and
-    /// [`TooManyEntries`](PathRefusal::TooManyEntries), each before anything large is allocated.
-    pub fn of(rows: Rows, limits: PathLimits) -> Result<Self, PathRefusal> {
+    /// [`FactorizationError::OutOfMemoryBudget`], [`OutOfWorkBudget`](FactorizationError::OutOfWorkBudget) and
+    /// [`TooManyEntries`](FactorizationError::TooManyEntries), each before anything large is allocated.
+    pub fn new(rows: Rows, limits: FactorUpdateLimits) -> Result<Self, FactorizationError> {
         let n = rows.count();
         let stored = rows.indices.len() as u64;
         if stored > u64::from(u32::MAX / 2) {
-            return Err(PathRefusal::TooManyEntries { entries: stored });
+            return Err(FactorizationError::TooManyEntries { entries: stored });
         }
-        let refuse_bytes = |needed_bytes| match needed_bytes > limits.max_memory_bytes {
-            true => Err(PathRefusal::OutOfMemoryBudget {
+        let check_memory = |needed_bytes| match needed_bytes > limits.max_memory_bytes {
+            true => Err(FactorizationError::OutOfMemoryBudget {
                 needed_bytes,
                 limit_bytes: limits.max_memory_bytes,
             }),
             false => Ok(()),
         };
-        refuse_bytes(hopeless_bytes(rows, limits.max_memory_bytes))?;
-        let graph = Graph::of(rows);
+        check_memory(dense_front_bytes(rows, limits.max_memory_bytes))?;
+        let graph = Graph::from_rows(rows);
         let (order, position) = elimination_order(&graph)?;
-        let graph = graph.renamed(&order, &position);
-        let parents = tree::parents(&graph);
-        let counts = tree::column_counts(&graph, &parents);
-        let runs = structure::runs(&parents, &counts);
-        let forecast = forecast(n, &parents, &runs);
+        let graph = graph.permuted(&order, &position);
+        let parents = elimination_tree::parents(&graph);
+        let counts = elimination_tree::column_counts(&graph, &parents);
+        let supernodes = symbolic::supernodes(&parents, &counts);
+        let forecast = forecast(n, &parents, &supernodes);
         if forecast.entries > u64::from(u32::MAX) {
-            return Err(PathRefusal::TooManyEntries { entries: forecast.entries });
+            return Err(FactorizationError::TooManyEntries { entries: forecast.entries });
         }
-        refuse_bytes(forecast.peak_bytes)?;
-        if forecast.flops > limits.flops_max {
-            let (flops, limit) = (forecast.flops, limits.flops_max);
-            return Err(PathRefusal::OutOfWorkBudget { flops, limit });
+        check_memory(forecast.peak_bytes)?;
+        if forecast.flops > limits.max_flops {
+            let (flops, limit) = (forecast.flops, limits.max_flops);
+            return Err(FactorizationError::OutOfWorkBudget { flops, limit });
         }
-        let structure = Structure::new(order, position, &graph, &runs);
+        let structure = SymbolicFactor::new(order, position, &graph, &supernodes);
         Ok(Self { structure, forecast })
     }
 
-    pub fn forecast(&self) -> PathForecast {
+    pub fn forecast(&self) -> FactorUpdateForecast {
         self.forecast
     }
 
@@ -94,7 +94,7 @@ impl PathPlan {
     ///
     /// # Panics
     /// Where the entry lies outside the matrix.
-    pub fn has_room(&self, row: usize, col: usize) -> bool {
+    pub fn is_in_pattern(&self, row: usize, col: usize) -> bool {
         let (row, col) = (self.structure.position[row], self.structure.position[col]);
         row == col || self.structure.slot(row.min(col), row.max(col)).is_some()
     }
@@ -102,77 +102,80 @@ impl PathPlan {
 
 /// Bytes of the dense block that no ordering of a wide graph avoids: minimum degree would take minutes
 /// only to predict more.
-fn hopeless_bytes(rows: Rows, limit_bytes: u64) -> u64 {
-    if rows.count() < separator::ORDER_MIN {
+fn dense_front_bytes(rows: Rows, limit_bytes: u64) -> u64 {
+    if rows.count() < separator::MIN_ORDER {
         return 0;
     }
     // L and M of a dense block of order k are k² values.
-    let enough = (limit_bytes / 8).isqrt() as usize;
-    (separator::front(rows, enough) as u64).pow(2) * 8
+    let cutoff = (limit_bytes / 8).isqrt() as usize;
+    (separator::estimate_front(rows, cutoff) as u64).pow(2) * 8
 }
 
 /// Minimum degree, then postorder, which keeps paths together in memory: the row that comes k-th, and
 /// when each row comes.
-fn elimination_order(graph: &Graph) -> Result<(Vec<u32>, Vec<u32>), PathRefusal> {
+fn elimination_order(graph: &Graph) -> Result<(Vec<u32>, Vec<u32>), FactorizationError> {
     let n = graph.count();
     let mut order = vec![0; n];
     let mut position = vec![0; n];
-    let edges = graph.neighbours.len() / 2;
+    let edges = graph.neighbors.len() / 2;
     let mut memory = MemBuffer::new(amd::order_scratch::<u32>(n, edges));
     let pattern =
-        SymbolicSparseColMatRef::new_checked(n, n, &graph.pointers, None, &graph.neighbours);
+        SymbolicSparseColMatRef::new_checked(n, n, &graph.pointers, None, &graph.neighbors);
     let control = amd::Control::default();
     let stack = MemStack::new(&mut memory);
-    amd::order(&mut order, &mut position, pattern, control, stack)
-        .map_err(|_| PathRefusal::TooManyEntries { entries: graph.neighbours.len() as u64 })?;
-    let parents = tree::parents(&graph.renamed(&order, &position));
-    let order: Vec<u32> =
-        tree::postorder(&parents).into_iter().map(|node| order[node as usize]).collect();
-    for (at, &row) in (0..).zip(&order) {
-        position[row as usize] = at;
+    amd::order(&mut order, &mut position, pattern, control, stack).map_err(|_| {
+        FactorizationError::TooManyEntries { entries: graph.neighbors.len() as u64 }
+    })?;
+    let parents = elimination_tree::parents(&graph.permuted(&order, &position));
+    let order: Vec<u32> = elimination_tree::postorder(&parents)
+        .into_iter()
+        .map(|node| order[node as usize])
+        .collect();
+    for (index, &row) in (0..).zip(&order) {
+        position[row as usize] = index;
     }
     Ok((order, position))
 }
 
-fn forecast(n: usize, parents: &[u32], runs: &[Run]) -> PathForecast {
+fn forecast(n: usize, parents: &[u32], supernodes: &[Supernode]) -> FactorUpdateForecast {
     let mut path_entries = vec![0_u64; n];
     let mut path_columns = vec![0_u32; n];
-    let (mut entries, mut flops, mut row_list) = (0, 0.0, 0);
-    for run in runs.iter().rev() {
-        entries += run.entries();
-        row_list += run.row_list();
-        let parent = parents[run.last as usize];
+    let (mut entries, mut flops, mut row_list_len) = (0, 0.0, 0);
+    for supernode in supernodes.iter().rev() {
+        entries += supernode.entries();
+        row_list_len += supernode.row_list_len();
+        let parent = parents[supernode.last as usize];
         let mut above = match parent {
-            tree::NONE => (0, 0),
+            elimination_tree::NONE => (0, 0),
             parent => (path_entries[parent as usize], path_columns[parent as usize]),
         };
-        for column in (run.first..=run.last).rev() {
-            let len = u64::from(run.last - column + run.below);
+        for column in (supernode.first..=supernode.last).rev() {
+            let len = u64::from(supernode.last - column + supernode.below);
             flops += 2.0 * (len * (len + 1)) as f64;
             above = (above.0 + len, above.1 + 1);
             path_entries[column as usize] = above.0;
             path_columns[column as usize] = above.1;
         }
     }
-    let path_entries_max = path_entries.iter().copied().max().unwrap_or(0);
-    let path_columns_max = path_columns.into_iter().max().unwrap_or(0) as usize;
-    let values = 16 * entries;
-    let held = structure::memory_bytes(n, row_list)
-        + values
-        + vector_bytes(n, path_entries_max, path_columns_max);
-    PathForecast {
+    let max_path_entries = path_entries.iter().copied().max().unwrap_or(0);
+    let max_path_columns = path_columns.into_iter().max().unwrap_or(0) as usize;
+    let value_bytes = 16 * entries;
+    let resident_bytes = symbolic::memory_bytes(n, row_list_len)
+        + value_bytes
+        + vector_bytes(n, max_path_entries, max_path_columns);
+    FactorUpdateForecast {
         order: n,
         entries,
         flops,
-        memory_bytes: held,
-        peak_bytes: held + values + super::factor::scratch_bytes(n),
-        path_entries_mean: path_entries.iter().sum::<u64>() as f64 / n.max(1) as f64,
-        path_entries_max,
-        path_columns_max,
+        memory_bytes: resident_bytes,
+        peak_bytes: resident_bytes + value_bytes + super::numeric::scratch_bytes(n),
+        mean_path_entries: path_entries.iter().sum::<u64>() as f64 / n.max(1) as f64,
+        max_path_entries,
+        max_path_columns,
     }
 }
 
 /// Bytes of the vectors of an engine and of its pivots.
-pub(super) fn vector_bytes(n: usize, path_entries_max: u64, path_columns_max: usize) -> u64 {
-    (6 * 8 + 4) * n as u64 + 16 * path_entries_max + 36 * path_columns_max as u64
+pub(super) fn vector_bytes(n: usize, max_path_entries: u64, max_path_columns: usize) -> u64 {
+    (6 * 8 + 4) * n as u64 + 16 * max_path_entries + 36 * max_path_columns as u64
 }

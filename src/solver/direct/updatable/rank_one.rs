@@ -14,100 +14,102 @@
 //! right-hand side of each column is a multiple `τ` of `u`, so that `y` costs nothing beside. Up to the
 //! later of `i` and `j` one of `u`, `v` is zero, and most of this is not needed.
 
-use super::engine::PathEngine;
-use super::factor::Factor;
-use super::groups::{self, group_end};
-use super::lanes::Lanes;
+use super::error::FactorUpdateError;
+use super::numeric::NumericFactor;
+use super::simd::SimdVector;
 #[cfg(target_arch = "x86_64")]
-use super::lanes::{Four, Two};
-use super::refusal::ChangeRefusal;
-use super::structure::{Column, Structure};
-use super::undo::{Side, Undo};
+use super::simd::{F64x2, F64x4};
+use super::substitution::{self, panel_end};
+use super::symbolic::{Column, SymbolicFactor};
+use super::undo::{Side, UndoLog};
+use super::updatable_factor::UpdatableFactor;
 
 /// A pivot that would shrink below this part of itself loses too many digits.
-const PIVOT_SHARE_MIN: f64 = 1e-8;
+const MIN_PIVOT_RATIO: f64 = 1e-8;
 
 /// Numbers of an update beyond this are refused, so that none can leave the range of numbers.
-const SIZE_MAX: f64 = 1e100;
+const MAX_MAGNITUDE: f64 = 1e100;
 
 /// Smaller pivots, and the inverses of smaller ones, are refused for the same reason.
-const PIVOT_SIZE_MIN: f64 = 1e-300;
+const MIN_PIVOT_MAGNITUDE: f64 = 1e-300;
 
 /// What a change of `A` did.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct EntryChange {
+pub struct EntryUpdateStats {
     /// Entries of `L` that were rewritten, and as many of `M`.
     pub touched_entries: u64,
     /// The smallest part that was left of a pivot; 1 where none shrank.
-    pub pivot_share_min: f64,
+    pub min_pivot_ratio: f64,
 }
 
 /// The scalars of an update between two columns.
 #[derive(Debug, Clone, Copy)]
-struct Running {
+struct Recurrence {
     ratio: f64,
     inverse_ratio: f64,
     shift: f64,
-    share_min: f64,
+    min_pivot_ratio: f64,
 }
 
 /// Vectors that an update writes; all as long as the structure says.
-struct Written<'a> {
-    structure: &'a Structure,
-    factor: &'a mut Factor,
+struct RankOneUpdate<'a> {
+    structure: &'a SymbolicFactor,
+    factor: &'a mut NumericFactor,
     y: &'a mut [f64],
     u: &'a mut [f64],
     v: &'a mut [f64],
-    undo: &'a mut Undo,
-    undo_values: usize,
-    refusal: Option<ChangeRefusal>,
+    undo: &'a mut UndoLog,
+    undo_len: usize,
+    error: Option<FactorUpdateError>,
 }
 
-impl PathEngine {
+impl UpdatableFactor {
     /// `aᵢⱼ += delta`, for `i = j` or an entry within the fill of the factor.
     ///
     /// # Errors
-    /// [`ChangeRefusal::OutOfBounds`], [`NotFinite`](ChangeRefusal::NotFinite);
-    /// [`OutsideFill`](ChangeRefusal::OutsideFill) and
-    /// [`VanishingPivot`](ChangeRefusal::VanishingPivot), after which the changed matrix must be
-    /// factorised; [`Overflow`](ChangeRefusal::Overflow). A refused change changes nothing, to the bit.
-    pub fn change_entry(
+    /// [`FactorUpdateError::OutOfBounds`], [`NotFinite`](FactorUpdateError::NotFinite);
+    /// [`OutsideFill`](FactorUpdateError::OutsideFill) and
+    /// [`VanishingPivot`](FactorUpdateError::VanishingPivot), after which the changed matrix must be
+    /// factorised; [`Overflow`](FactorUpdateError::Overflow). A refused change changes nothing, to the bit.
+    pub fn update_entry(
         &mut self,
         row: usize,
         col: usize,
         delta: f64,
-    ) -> Result<EntryChange, ChangeRefusal> {
-        let (at_row, at_col) = (self.position_of(row, col)?, self.position_of(col, row)?);
+    ) -> Result<EntryUpdateStats, FactorUpdateError> {
+        let (row_pos, col_pos) =
+            (self.checked_position(row, col)?, self.checked_position(col, row)?);
         if !delta.is_finite() {
-            return Err(ChangeRefusal::NotFinite { found: delta });
+            return Err(FactorUpdateError::NotFinite { found: delta });
         }
-        let (first, second) = (at_row.min(at_col), at_row.max(at_col));
+        let (first, second) = (row_pos.min(col_pos), row_pos.max(col_pos));
         if first != second && self.structure.slot(first as u32, second as u32).is_none() {
-            return Err(ChangeRefusal::OutsideFill { row, col });
+            return Err(FactorUpdateError::OutsideFill { row, col });
         }
         if delta == 0.0 {
-            return Ok(EntryChange { touched_entries: 0, pivot_share_min: 1.0 });
+            return Ok(EntryUpdateStats { touched_entries: 0, min_pivot_ratio: 1.0 });
         }
-        self.u[at_row] = delta;
-        self.v[at_col] = 1.0;
-        let side = if at_row < at_col { Side::Row } else { Side::Column };
-        let mut running = Running { ratio: 1.0, inverse_ratio: 1.0, shift: 0.0, share_min: 1.0 };
+        self.u[row_pos] = delta;
+        self.v[col_pos] = 1.0;
+        let side = if row_pos < col_pos { Side::Row } else { Side::Column };
+        let mut recurrence =
+            Recurrence { ratio: 1.0, inverse_ratio: 1.0, shift: 0.0, min_pivot_ratio: 1.0 };
         let outcome = match self.update_one_sided(side, first, second) {
             Ok(shift) => {
-                running.shift = shift;
-                self.update_path(second, &mut running)
+                recurrence.shift = shift;
+                self.update_path(second, &mut recurrence)
             }
-            Err(refusal) => Err(refusal),
+            Err(error) => Err(error),
         };
-        if let Err(refusal) = outcome {
-            self.take_back(first, second);
-            return Err(refusal);
+        if let Err(error) = outcome {
+            self.roll_back(first, second);
+            return Err(error);
         }
-        self.forget_solution();
-        self.wear += f64::EPSILON / running.share_min;
-        Ok(EntryChange {
+        self.invalidate_solution();
+        self.estimated_error += f64::EPSILON / recurrence.min_pivot_ratio;
+        Ok(EntryUpdateStats {
             touched_entries: u64::from(self.structure.path_entries[first]),
-            pivot_share_min: running.share_min,
+            min_pivot_ratio: recurrence.min_pivot_ratio,
         })
     }
 
@@ -118,28 +120,30 @@ impl PathEngine {
         side: Side,
         first: usize,
         second: usize,
-    ) -> Result<f64, ChangeRefusal> {
+    ) -> Result<f64, FactorUpdateError> {
         let Self { structure, factor, y, u, v, undo, .. } = self;
-        let Factor { lower, upper, inverse_pivots, .. } = factor;
-        undo.forget();
-        let (walked, moving, changed, standing) = match side {
+        let NumericFactor { lower, upper, inverse_pivots, .. } = factor;
+        undo.clear();
+        let (traversed, active, modified, constant) = match side {
             Side::Row => (lower, u, upper, v[second]),
             Side::Column => (upper, v, lower, u[second]),
         };
-        groups::forward_until(structure, walked, moving, first, second);
+        substitution::forward_until(structure, traversed, active, first, second);
         let mut shift = 0.0;
-        for part in structure.path(first).take_while(|part| part.start < second) {
-            let (columns, offset) = structure.tail_of_row(part, second);
+        for segment in structure.path(first).take_while(|segment| segment.start < second) {
+            let (columns, offset) = structure.locate_row(segment, second);
             for column in columns.clone() {
-                let factor = std::mem::take(&mut moving[column]) * inverse_pivots[column];
+                let factor = std::mem::take(&mut active[column]) * inverse_pivots[column];
                 let slot = structure.columns[column].start as usize + offset - column;
-                let value = changed[slot] + factor * standing;
+                let value = modified[slot] + factor * constant;
                 // Written so that a NaN is refused.
-                if !(value.abs() <= SIZE_MAX && factor.abs() <= SIZE_MAX) {
-                    return Err(ChangeRefusal::Overflow { row: structure.order[column] as usize });
+                if !(value.abs() <= MAX_MAGNITUDE && factor.abs() <= MAX_MAGNITUDE) {
+                    return Err(FactorUpdateError::Overflow {
+                        row: structure.order[column] as usize,
+                    });
                 }
-                undo.entries.push((side, slot as u32, changed[slot]));
-                changed[slot] = value;
+                undo.entries.push((side, slot as u32, modified[slot]));
+                modified[slot] = value;
                 if side == Side::Column {
                     shift -= factor * y[column];
                 }
@@ -149,28 +153,32 @@ impl PathEngine {
     }
 
     /// Puts back whatever the change has written, and clears `u` and `v`.
-    fn take_back(&mut self, first: usize, second: usize) {
+    fn roll_back(&mut self, first: usize, second: usize) {
         let Self { structure, factor, y, u, v, undo, .. } = self;
-        undo.put_back(structure, factor, y, second);
-        for part in structure.path(first) {
-            u[part.clone()].fill(0.0);
-            v[part].fill(0.0);
+        undo.restore(structure, factor, y, second);
+        for segment in structure.path(first) {
+            u[segment.clone()].fill(0.0);
+            v[segment].fill(0.0);
         }
     }
 
     /// Adds `u vᵀ`, both zero off the path of `first`, and leaves both zero. When it is refused, what was
     /// written stands in `undo`.
-    fn update_path(&mut self, first: usize, running: &mut Running) -> Result<(), ChangeRefusal> {
+    fn update_path(
+        &mut self,
+        first: usize,
+        recurrence: &mut Recurrence,
+    ) -> Result<(), FactorUpdateError> {
         let Self { structure, factor, y, u, v, undo, .. } = self;
-        let mut written =
-            Written { structure, factor, y, u, v, undo, undo_values: 0, refusal: None };
-        written.check_lengths(first);
-        written.path(first, running);
-        written.refusal.map_or(Ok(()), Err)
+        let mut update =
+            RankOneUpdate { structure, factor, y, u, v, undo, undo_len: 0, error: None };
+        update.check_lengths(first);
+        update.run(first, recurrence);
+        update.error.map_or(Ok(()), Err)
     }
 }
 
-impl Written<'_> {
+impl RankOneUpdate<'_> {
     fn check_lengths(&self, first: usize) {
         let (n, entries) = (self.structure.count(), self.structure.entries());
         assert!(first < n && self.y.len() == n && self.u.len() == n && self.v.len() == n);
@@ -182,29 +190,29 @@ impl Written<'_> {
 
     /// Updates the path of `first`, or what comes before a refusal.
     #[cfg(target_arch = "x86_64")]
-    fn path(&mut self, first: usize, running: &mut Running) {
+    fn run(&mut self, first: usize, recurrence: &mut Recurrence) {
         // SAFETY: lengths were checked, and each is called where the processor has its lanes.
         unsafe {
             match is_x86_feature_detected!("avx") {
-                true => self.path_with_avx(first, running),
-                false => self.path_in::<Two, Two>(first, running),
+                true => self.run_avx(first, recurrence),
+                false => self.run_simd::<F64x2, F64x2>(first, recurrence),
             }
         }
     }
 
     #[cfg(not(target_arch = "x86_64"))]
-    fn path(&mut self, first: usize, running: &mut Running) {
+    fn path(&mut self, first: usize, recurrence: &mut Recurrence) {
         // SAFETY: lengths were checked.
-        unsafe { self.path_in::<f64, f64>(first, running) }
+        unsafe { self.run_simd::<f64, f64>(first, recurrence) }
     }
 
     /// # Safety
-    /// As [`path_in`](Self::path_in); the processor has AVX.
+    /// As [`run_simd`](Self::run_simd); the processor has AVX.
     #[cfg(target_arch = "x86_64")]
     #[target_feature(enable = "avx")]
-    unsafe fn path_with_avx(&mut self, first: usize, running: &mut Running) {
+    unsafe fn run_avx(&mut self, first: usize, recurrence: &mut Recurrence) {
         // SAFETY: the caller's promise.
-        unsafe { self.path_in::<Four, Two>(first, running) }
+        unsafe { self.run_simd::<F64x4, F64x2>(first, recurrence) }
     }
 
     /// In lanes `L`, then `H`, then one by one.
@@ -212,21 +220,25 @@ impl Written<'_> {
     /// # Safety
     /// [`check_lengths`](Self::check_lengths) was called; the processor has the lanes.
     #[inline(always)]
-    unsafe fn path_in<L: Lanes, H: Lanes>(&mut self, first: usize, running: &mut Running) {
-        for part in self.structure.path(first) {
-            let (mut column, last) = (part.start, part.end - 1);
+    unsafe fn run_simd<L: SimdVector, H: SimdVector>(
+        &mut self,
+        first: usize,
+        recurrence: &mut Recurrence,
+    ) {
+        for segment in self.structure.path(first) {
+            let (mut column, last) = (segment.start, segment.end - 1);
             while column <= last {
-                let end = group_end(column, last);
+                let end = panel_end(column, last);
                 // SAFETY: the caller's promise; `column..=end` belong to one run on the path.
-                let is_done = unsafe {
+                let succeeded = unsafe {
                     match end - column {
-                        0 => self.group::<L, H, 1>(column, running),
-                        1 => self.group::<L, H, 2>(column, running),
-                        2 => self.group::<L, H, 3>(column, running),
-                        _ => self.group::<L, H, 4>(column, running),
+                        0 => self.update_panel::<L, H, 1>(column, recurrence),
+                        1 => self.update_panel::<L, H, 2>(column, recurrence),
+                        2 => self.update_panel::<L, H, 3>(column, recurrence),
+                        _ => self.update_panel::<L, H, 4>(column, recurrence),
                     }
                 };
-                if !is_done {
+                if !succeeded {
                     return;
                 }
                 column = end + 1;
@@ -240,36 +252,38 @@ impl Written<'_> {
     /// Lengths are those that [`check_lengths`](Self::check_lengths) checks; the columns belong to one
     /// run on the path that it was called for, and come in order.
     #[inline(always)]
-    unsafe fn group<L: Lanes, H: Lanes, const K: usize>(
+    unsafe fn update_panel<L: SimdVector, H: SimdVector, const K: usize>(
         &mut self,
         column: usize,
-        running: &mut Running,
+        recurrence: &mut Recurrence,
     ) -> bool {
         // SAFETY: the caller's promise.
         unsafe {
             let columns: [Column; K] =
                 std::array::from_fn(|k| *self.structure.columns.get_unchecked(column + k));
-            let mut steps = Steps::<K>::default();
-            if !self.triangle::<K>(column, &columns, running, &mut steps) {
+            let mut coefficients = PanelCoefficients::<K>::default();
+            if !self.update_triangle::<K>(column, &columns, recurrence, &mut coefficients) {
                 return false;
             }
-            let [u_max, v_max] = self.below::<L, H, K>(&columns, &steps);
+            let [u_max, v_max] = self.update_tail::<L, H, K>(&columns, &coefficients);
             let mut largest = 0.0_f64;
             for k in 0..K {
-                largest = largest.max(steps.lower_factor[k].abs() * u_max);
-                largest = largest.max(steps.upper_factor[k].abs() * v_max);
+                largest = largest.max(coefficients.lower_factor[k].abs() * u_max);
+                largest = largest.max(coefficients.upper_factor[k].abs() * v_max);
             }
-            largest <= SIZE_MAX || self.refuse(column, Why::Overflow)
+            largest <= MAX_MAGNITUDE || self.fail(column, FailureReason::Overflow)
         }
     }
 
     #[cold]
     #[inline(never)]
-    fn refuse(&mut self, column: usize, why: Why) -> bool {
+    fn fail(&mut self, column: usize, reason: FailureReason) -> bool {
         let row = self.structure.order[column] as usize;
-        self.refusal = Some(match why {
-            Why::Overflow => ChangeRefusal::Overflow { row },
-            Why::Share(share) => ChangeRefusal::VanishingPivot { row, share },
+        self.error = Some(match reason {
+            FailureReason::Overflow => FactorUpdateError::Overflow { row },
+            FailureReason::VanishingPivot(pivot_ratio) => {
+                FactorUpdateError::VanishingPivot { row, pivot_ratio }
+            }
         });
         false
     }
@@ -277,16 +291,17 @@ impl Written<'_> {
     /// The scalars of a group and its entries within itself. Writes nothing if a pivot is refused.
     ///
     /// # Safety
-    /// As [`group`](Self::group).
+    /// As [`update_panel`](Self::update_panel).
     #[inline(always)]
-    unsafe fn triangle<const K: usize>(
+    unsafe fn update_triangle<const K: usize>(
         &mut self,
         column: usize,
         columns: &[Column; K],
-        running: &mut Running,
-        steps: &mut Steps<K>,
+        recurrence: &mut Recurrence,
+        coefficients: &mut PanelCoefficients<K>,
     ) -> bool {
-        let Running { mut ratio, mut inverse_ratio, mut shift, mut share_min } = *running;
+        let Recurrence { mut ratio, mut inverse_ratio, mut shift, mut min_pivot_ratio } =
+            *recurrence;
         let mut pivots = [0.0; K];
         let mut y = [0.0; K];
         // `u` and `v` at the later columns of the group, after each column.
@@ -297,52 +312,53 @@ impl Written<'_> {
             let mut v: [f64; K] = std::array::from_fn(|k| *self.v.get_unchecked(column + k));
             for k in 0..K {
                 let (p, q) = (u[k], v[k]);
-                let own = column + k;
-                let inverse_pivot = *self.factor.inverse_pivots.get_unchecked(own);
-                let (p_share, q_share) = (p * inverse_pivot, q * inverse_pivot);
-                let term = p_share * q;
+                let col = column + k;
+                let inverse_pivot = *self.factor.inverse_pivots.get_unchecked(col);
+                let (p_scaled, q_scaled) = (p * inverse_pivot, q * inverse_pivot);
+                let term = p_scaled * q;
                 let next = ratio + term;
-                let share = next.abs() / ratio.abs().max(term.abs());
+                let pivot_ratio = next.abs() / ratio.abs().max(term.abs());
                 // Written so that a NaN is refused.
-                if !(share >= PIVOT_SHARE_MIN && p.abs().max(q.abs()) <= SIZE_MAX) {
-                    return self.refuse(own, Why::Share(share));
+                if !(pivot_ratio >= MIN_PIVOT_RATIO && p.abs().max(q.abs()) <= MAX_MAGNITUDE) {
+                    return self.fail(col, FailureReason::VanishingPivot(pivot_ratio));
                 }
-                pivots[k] = *self.factor.pivots.get_unchecked(own) * (next * inverse_ratio);
+                pivots[k] = *self.factor.pivots.get_unchecked(col) * (next * inverse_ratio);
                 ratio = next;
                 inverse_ratio = 1.0 / next;
-                share_min = share_min.min(share);
-                (steps.p[k], steps.q[k]) = (p, q);
-                steps.lower_factor[k] = q_share * inverse_ratio;
-                steps.upper_factor[k] = p_share * inverse_ratio;
-                y[k] = *self.y.get_unchecked(own) + shift * p;
-                shift -= steps.lower_factor[k] * y[k];
-                let is_ranged = (PIVOT_SIZE_MIN..=1.0 / PIVOT_SIZE_MIN).contains(&pivots[k].abs());
-                if !(is_ranged && y[k].is_finite()) {
-                    return self.refuse(own, Why::Overflow);
+                min_pivot_ratio = min_pivot_ratio.min(pivot_ratio);
+                (coefficients.p[k], coefficients.q[k]) = (p, q);
+                coefficients.lower_factor[k] = q_scaled * inverse_ratio;
+                coefficients.upper_factor[k] = p_scaled * inverse_ratio;
+                y[k] = *self.y.get_unchecked(col) + shift * p;
+                shift -= coefficients.lower_factor[k] * y[k];
+                let in_range =
+                    (MIN_PIVOT_MAGNITUDE..=1.0 / MIN_PIVOT_MAGNITUDE).contains(&pivots[k].abs());
+                if !(in_range && y[k].is_finite()) {
+                    return self.fail(col, FailureReason::Overflow);
                 }
-                for after in k + 1..K {
-                    let slot = columns[k].start as usize + (after - k - 1);
-                    u[after] -= p * *self.factor.lower.get_unchecked(slot);
-                    v[after] -= q * *self.factor.upper.get_unchecked(slot);
-                    (u_within[k][after], v_within[k][after]) = (u[after], v[after]);
+                for later in k + 1..K {
+                    let slot = columns[k].start as usize + (later - k - 1);
+                    u[later] -= p * *self.factor.lower.get_unchecked(slot);
+                    v[later] -= q * *self.factor.upper.get_unchecked(slot);
+                    (u_within[k][later], v_within[k][later]) = (u[later], v[later]);
                 }
             }
-            *running = Running { ratio, inverse_ratio, shift, share_min };
-            let mut undo_at = self.undo_values;
+            *recurrence = Recurrence { ratio, inverse_ratio, shift, min_pivot_ratio };
+            let mut undo_pos = self.undo_len;
             for k in 0..K {
                 self.write_scalars(column + k, k, pivots[k], y[k]);
                 let len = columns[k].len as usize;
-                for after in k + 1..K {
-                    let offset = after - k - 1;
+                for later in k + 1..K {
+                    let offset = later - k - 1;
                     let slot = columns[k].start as usize + offset;
                     let lower = self.factor.lower.get_unchecked_mut(slot);
-                    *self.undo.values.get_unchecked_mut(undo_at + offset) = *lower;
-                    *lower += steps.lower_factor[k] * u_within[k][after];
+                    *self.undo.values.get_unchecked_mut(undo_pos + offset) = *lower;
+                    *lower += coefficients.lower_factor[k] * u_within[k][later];
                     let upper = self.factor.upper.get_unchecked_mut(slot);
-                    *self.undo.values.get_unchecked_mut(undo_at + len + offset) = *upper;
-                    *upper += steps.upper_factor[k] * v_within[k][after];
+                    *self.undo.values.get_unchecked_mut(undo_pos + len + offset) = *upper;
+                    *upper += coefficients.upper_factor[k] * v_within[k][later];
                 }
-                undo_at += 2 * len;
+                undo_pos += 2 * len;
             }
         }
         self.undo.columns += K;
@@ -350,31 +366,31 @@ impl Written<'_> {
     }
 
     /// # Safety
-    /// As [`group`](Self::group); `own` is its column number `k`.
+    /// As [`update_panel`](Self::update_panel); `own` is its column number `k`.
     #[inline(always)]
-    unsafe fn write_scalars(&mut self, own: usize, k: usize, new_pivot: f64, new_y: f64) {
+    unsafe fn write_scalars(&mut self, col: usize, k: usize, new_pivot: f64, new_y: f64) {
         // SAFETY: the caller's promise; the undo scalars have room for the columns of the path.
         unsafe {
-            let pivot = self.factor.pivots.get_unchecked_mut(own);
-            let y = self.y.get_unchecked_mut(own);
+            let pivot = self.factor.pivots.get_unchecked_mut(col);
+            let y = self.y.get_unchecked_mut(col);
             *self.undo.scalars.get_unchecked_mut(self.undo.columns + k) = [*pivot, *y];
             *pivot = new_pivot;
-            *self.factor.inverse_pivots.get_unchecked_mut(own) = 1.0 / new_pivot;
+            *self.factor.inverse_pivots.get_unchecked_mut(col) = 1.0 / new_pivot;
             *y = new_y;
-            *self.u.get_unchecked_mut(own) = 0.0;
-            *self.v.get_unchecked_mut(own) = 0.0;
+            *self.u.get_unchecked_mut(col) = 0.0;
+            *self.v.get_unchecked_mut(col) = 0.0;
         }
     }
 
     /// The rows below a group. Returns the largest sizes in `u` and `v` afterwards.
     ///
     /// # Safety
-    /// As [`group`](Self::group).
+    /// As [`update_panel`](Self::update_panel).
     #[inline(always)]
-    unsafe fn below<L: Lanes, H: Lanes, const K: usize>(
+    unsafe fn update_tail<L: SimdVector, H: SimdVector, const K: usize>(
         &mut self,
         columns: &[Column; K],
-        steps: &Steps<K>,
+        coefficients: &PanelCoefficients<K>,
     ) -> [f64; 2] {
         let end = columns[K - 1];
         let len = end.len as usize;
@@ -385,16 +401,16 @@ impl Written<'_> {
                 std::array::from_fn(|k| columns[k].start as usize + (K - 1 - k));
             let lower = self.factor.lower.as_mut_ptr();
             let upper = self.factor.upper.as_mut_ptr();
-            let mut undo_at = self.undo_values;
-            let undo_values = self.undo.values.as_mut_ptr();
+            let mut undo_pos = self.undo_len;
+            let undo_len = self.undo.values.as_mut_ptr();
             let undo: [[*mut f64; 2]; K] = std::array::from_fn(|k| {
-                let own = undo_at + (K - 1 - k);
+                let start = undo_pos + (K - 1 - k);
                 let len = columns[k].len as usize;
-                undo_at += 2 * len;
-                [undo_values.add(own), undo_values.add(own + len)]
+                undo_pos += 2 * len;
+                [undo_len.add(start), undo_len.add(start + len)]
             });
-            self.undo_values = undo_at;
-            let tails = Tails::<K> {
+            self.undo_len = undo_pos;
+            let tail = PanelTail::<K> {
                 rows: self.structure.rows.as_ptr().add(end.rows as usize),
                 u: self.u.as_mut_ptr(),
                 v: self.v.as_mut_ptr(),
@@ -402,18 +418,18 @@ impl Written<'_> {
                 upper: offset.map(|offset| upper.add(offset)),
                 undo,
             };
-            let wide = tails.update::<L>(0, len, steps);
-            let whole = len / L::WIDTH * L::WIDTH;
-            let half = tails.update::<H>(whole, len, steps);
-            let whole = whole + (len - whole) / H::WIDTH * H::WIDTH;
-            let rest = tails.update::<f64>(whole, len, steps);
+            let wide = tail.update::<L>(0, len, coefficients);
+            let done = len / L::LANES * L::LANES;
+            let half = tail.update::<H>(done, len, coefficients);
+            let done = done + (len - done) / H::LANES * H::LANES;
+            let rest = tail.update::<f64>(done, len, coefficients);
             [wide[0].max(half[0]).max(rest[0]), wide[1].max(half[1]).max(rest[1])]
         }
     }
 }
 
 /// The entries of a group's columns below it, and where they are kept.
-struct Tails<const K: usize> {
+struct PanelTail<const K: usize> {
     rows: *const u32,
     u: *mut f64,
     v: *mut f64,
@@ -422,52 +438,59 @@ struct Tails<const K: usize> {
     undo: [[*mut f64; 2]; K],
 }
 
-impl<const K: usize> Tails<K> {
+impl<const K: usize> PanelTail<K> {
     /// Updates as many whole lanes as `from..len` holds; returns the largest sizes in `u` and `v`.
     ///
     /// # Safety
     /// Every pointer reaches over `len` entries, `u` and `v` over the rows; the processor has `L`.
     #[inline(always)]
-    unsafe fn update<L: Lanes>(&self, from: usize, len: usize, steps: &Steps<K>) -> [f64; 2] {
-        let mut largest = [L::all(0.0); 2];
-        let mut at = from;
+    unsafe fn update<L: SimdVector>(
+        &self,
+        from: usize,
+        len: usize,
+        coefficients: &PanelCoefficients<K>,
+    ) -> [f64; 2] {
+        let mut largest = [L::splat(0.0); 2];
+        let mut i = from;
         // SAFETY: the caller's promise.
         unsafe {
-            while at + L::WIDTH <= len {
-                let rows = self.rows.add(at);
+            while i + L::LANES <= len {
+                let rows = self.rows.add(i);
                 let mut u = L::gather(self.u, rows);
                 let mut v = L::gather(self.v, rows);
                 for k in 0..K {
                     let [lower_undo, upper_undo] = self.undo[k];
-                    let old = L::load(self.lower[k].add(at));
-                    u = u.minus(L::all(steps.p[k]).times(old));
-                    old.store(lower_undo.add(at));
-                    old.plus(L::all(steps.lower_factor[k]).times(u)).store(self.lower[k].add(at));
-                    let old = L::load(self.upper[k].add(at));
-                    v = v.minus(L::all(steps.q[k]).times(old));
-                    old.store(upper_undo.add(at));
-                    old.plus(L::all(steps.upper_factor[k]).times(v)).store(self.upper[k].add(at));
+                    let old = L::load(self.lower[k].add(i));
+                    u = u.sub(L::splat(coefficients.p[k]).mul(old));
+                    old.store(lower_undo.add(i));
+                    old.add(L::splat(coefficients.lower_factor[k]).mul(u))
+                        .store(self.lower[k].add(i));
+                    let old = L::load(self.upper[k].add(i));
+                    v = v.sub(L::splat(coefficients.q[k]).mul(old));
+                    old.store(upper_undo.add(i));
+                    old.add(L::splat(coefficients.upper_factor[k]).mul(v))
+                        .store(self.upper[k].add(i));
                 }
                 u.scatter(self.u, rows);
                 v.scatter(self.v, rows);
-                largest = [largest[0].larger_sizes(u), largest[1].larger_sizes(v)];
-                at += L::WIDTH;
+                largest = [largest[0].max_abs(u), largest[1].max_abs(v)];
+                i += L::LANES;
             }
         }
-        [largest[0].largest(), largest[1].largest()]
+        [largest[0].reduce_max(), largest[1].reduce_max()]
     }
 }
 
 /// What the columns of a group do to the entries below them.
 #[derive(Debug, Clone, Copy)]
-struct Steps<const K: usize> {
+struct PanelCoefficients<const K: usize> {
     p: [f64; K],
     q: [f64; K],
     lower_factor: [f64; K],
     upper_factor: [f64; K],
 }
 
-impl<const K: usize> Default for Steps<K> {
+impl<const K: usize> Default for PanelCoefficients<K> {
     fn default() -> Self {
         let zeros = [0.0; K];
         Self { p: zeros, q: zeros, lower_factor: zeros, upper_factor: zeros }
@@ -476,8 +499,8 @@ impl<const K: usize> Default for Steps<K> {
 
 /// Why a group is refused.
 #[derive(Debug, Clone, Copy)]
-enum Why {
+enum FailureReason {
     Overflow,
     /// So much of a pivot would be left.
-    Share(f64),
+    VanishingPivot(f64),
 }

@@ -1,9 +1,9 @@
 //! What a change of `A` has overwritten, until it is certain that it is kept: a refused change leaves every
 //! bit as it was.
 
-use super::factor::Factor;
-use super::plan::PathForecast;
-use super::structure::{Column, Structure};
+use super::numeric::NumericFactor;
+use super::plan::FactorUpdateForecast;
+use super::symbolic::{Column, SymbolicFactor};
 
 /// Which of the two vectors of an update comes first on the path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(super) enum Side {
 
 /// What a refused change must put back: old values, column by column along the path.
 #[derive(Debug)]
-pub(super) struct Undo {
+pub(super) struct UndoLog {
     /// For each column its `L` and then its `M`.
     pub values: Vec<f64>,
     /// For each column its pivot and `y`.
@@ -27,38 +27,38 @@ pub(super) struct Undo {
     pub entries: Vec<(Side, u32, f64)>,
 }
 
-impl Undo {
-    pub fn with_room(forecast: &PathForecast) -> Self {
+impl UndoLog {
+    pub fn new(forecast: &FactorUpdateForecast) -> Self {
         Self {
-            values: vec![0.0; 2 * forecast.path_entries_max as usize],
-            scalars: vec![[0.0; 2]; forecast.path_columns_max],
+            values: vec![0.0; 2 * forecast.max_path_entries as usize],
+            scalars: vec![[0.0; 2]; forecast.max_path_columns],
             columns: 0,
-            entries: Vec::with_capacity(forecast.path_columns_max),
+            entries: Vec::with_capacity(forecast.max_path_columns),
         }
     }
 
-    pub fn forget(&mut self) {
+    pub fn clear(&mut self) {
         self.columns = 0;
         self.entries.clear();
     }
 
     /// Restores the columns rewritten on the path of `second`, then the single entries.
-    pub fn put_back(
+    pub fn restore(
         &self,
-        structure: &Structure,
-        factor: &mut Factor,
+        structure: &SymbolicFactor,
+        factor: &mut NumericFactor,
         y: &mut [f64],
         second: usize,
     ) {
         let columns = structure.path(second).flatten().take(self.columns);
-        let mut at = 0;
+        let mut offset = 0;
         for (column, [pivot, old_y]) in columns.zip(&self.scalars) {
             let Column { start, len, .. } = structure.columns[column];
             let (start, len) = (start as usize, len as usize);
-            let old = &self.values[at..at + 2 * len];
+            let old = &self.values[offset..offset + 2 * len];
             factor.lower[start..start + len].copy_from_slice(&old[..len]);
             factor.upper[start..start + len].copy_from_slice(&old[len..]);
-            at += 2 * len;
+            offset += 2 * len;
             factor.pivots[column] = *pivot;
             factor.inverse_pivots[column] = 1.0 / pivot;
             y[column] = *old_y;
@@ -71,7 +71,7 @@ impl Undo {
         }
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub fn memory_bytes(&self) -> u64 {
         let entries = self.entries.capacity() * size_of::<(Side, u32, f64)>();
         (8 * self.values.len() + 16 * self.scalars.len() + entries) as u64
     }

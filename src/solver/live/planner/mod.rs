@@ -3,425 +3,455 @@
 //! It compares the cost estimates of the strategies, corrected by how long their earlier runs took, and starts a setup
 //! once that would have paid for itself. All times are supplied by the caller, so it is deterministic in simulation.
 
-mod accounts;
-pub(crate) mod change_delay;
-mod experience;
+mod budget;
+mod calibration;
+pub(crate) mod deferral;
 
 use std::time::Duration;
 
-use crate::live::report::{EngineName, LiveEnd, LiveWork, Offer};
+use crate::live::report::{CostEstimate, Strategy, WorkEnd, WorkReport};
 use crate::types::outcome::Work;
 
-use accounts::Accounts;
-use experience::{Experience, Forecasts};
+use budget::TimeBudgets;
+use calibration::{Calibration, EstimateQuality};
 
-/// The time budget of relaxation, as a multiple of the time of the next best strategy. Beyond `BUDGET` it is abandoned
-/// unless it is predicted to finish sooner than that strategy would. Beyond `BUDGET_MAX` it always is.
-const BUDGET: f64 = 1.0;
-const BUDGET_MAX: f64 = 3.0;
+/// The time budget of relaxation, as a multiple of the time of the next best strategy. Beyond `BUDGET_FACTOR` it is abandoned
+/// unless it is predicted to finish sooner than that strategy would. Beyond `MAX_BUDGET_FACTOR` it always is.
+const BUDGET_FACTOR: f64 = 1.0;
+const MAX_BUDGET_FACTOR: f64 = 3.0;
 
-/// The minimum budget in seconds, still capped by `BUDGET_MAX`. Predictions are unreliable for runs this short, and
+/// The minimum budget in seconds, still capped by `MAX_BUDGET_FACTOR`. Predictions are unreliable for runs this short, and
 /// switching discards the work done.
-const BUDGET_MIN: f64 = 300e-6;
+const MIN_BUDGET_SECONDS: f64 = 300e-6;
 
-/// Once a run has used `ON_ITS_WAY` times the time of the next best strategy, its remaining time can be predicted from
-/// earlier runs. It is abandoned if that exceeds `HOPELESS` times the same time.
-const ON_ITS_WAY: f64 = 0.15;
-const HOPELESS: f64 = 1.25;
+/// Once a run has used `WARMUP_FRACTION` times the time of the next best strategy, its remaining time can be predicted from
+/// earlier runs. It is abandoned if that exceeds `ABANDON_FACTOR` times the same time.
+const WARMUP_FRACTION: f64 = 0.15;
+const ABANDON_FACTOR: f64 = 1.25;
 
 /// Maximum number of predictions that are remembered for one run.
-const COURSE_MAX: usize = 64;
+const MAX_HISTORY: usize = 64;
 
 /// A strategy that has not run at this size is tried if its predicted time is at most this multiple of the best. The
 /// limit is higher for relaxation, whose budget bounds the loss.
-const UNTRIED_MAX: f64 = 1.5;
-const UNTRIED_MAX_WITH_BUDGET: f64 = 4.0;
+const MAX_EXPLORE_FACTOR: f64 = 1.5;
+const MAX_BUDGETED_EXPLORE_FACTOR: f64 = 4.0;
 
 /// A strategy that lost is retried while its predicted time is at most this multiple of the best.
-const RETRY_MAX: f64 = 2.5;
+const MAX_RETRY_FACTOR: f64 = 2.5;
 
 /// If the system stays unsettled for this multiple of the time that a strategy without its setup would need, the time
 /// counts in favor of that setup.
-const UNSETTLED_TIMES: f64 = 2.0;
+const UNSETTLED_FACTOR: f64 = 2.0;
 
 /// The target duration of one call of a strategy.
 const SLICE: Duration = Duration::from_millis(4);
 
 /// A setup starts once it would have saved this fraction of its own time, which bounds the loss whether or not more
 /// updates arrive. A smaller fraction suffices while the system is settled.
-const BUSY_PART: f64 = 0.5;
-const IDLE_PART: f64 = 0.1;
+const BUSY_PAYBACK_FRACTION: f64 = 0.5;
+const IDLE_PAYBACK_FRACTION: f64 = 0.1;
 
 /// A setup up to this long always runs when the solver is otherwise idle.
-const IDLE_FREE: Duration = Duration::from_millis(200);
+const MAX_FREE_IDLE_SETUP: Duration = Duration::from_millis(200);
 
 /// A setup that is predicted to take longer runs in the background. Updates wait for a shorter one, which costs less
 /// than detaching it.
-const FOREGROUND_TIME_MAX: Duration = Duration::from_millis(1);
+const MAX_FOREGROUND_TIME: Duration = Duration::from_millis(1);
 
 /// So does a setup that may touch more entries in the worst case: about 5 ms of work.
-const FOREGROUND_ENTRIES_MAX: u64 = 2_000_000;
+const MAX_FOREGROUND_ENTRIES: u64 = 2_000_000;
 
 /// Returns whether a setup is detached, to run in the background.
-pub fn is_background(predicted: Duration, at_most: Work) -> bool {
-    predicted > FOREGROUND_TIME_MAX || at_most.nonzeros > FOREGROUND_ENTRIES_MAX
+pub fn is_background(predicted: Duration, worst_case: Work) -> bool {
+    predicted > MAX_FOREGROUND_TIME || worst_case.nonzeros > MAX_FOREGROUND_ENTRIES
 }
 
 /// A decision: which strategy runs, and for how long.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
-    pub engine: EngineName,
+    pub strategy: Strategy,
     /// The predicted time until the system is settled, including the setup.
     pub predicted: Duration,
     /// The predicted time of the setup alone.
-    pub set_up: Duration,
-    /// The work limit for [`LiveEngine::work`](crate::live::engine::LiveEngine::work).
-    pub entries_max: u64,
+    pub setup: Duration,
+    /// The work limit for [`LiveState::work`](crate::live::strategy::LiveState::work).
+    pub max_entries: u64,
     /// The strategy's own cost estimate for this version of the system.
-    foreseen: Work,
+    estimated_work: Work,
     version: u64,
     /// The time after which the run is abandoned, counted from its first call.
     budget: Duration,
     /// Whether this plan abandons the current run.
     abandons: bool,
     /// The predicted times of all strategies and of their setups.
-    others: Vec<Forecast>,
+    forecasts: Vec<Forecast>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Forecast {
-    engine: EngineName,
+    strategy: Strategy,
     /// Seconds.
     work: f64,
-    set_up: f64,
+    setup: f64,
 }
 
 /// An unfinished run. Settling may take several calls.
 #[derive(Debug, Clone)]
 struct Run {
-    engine: EngineName,
+    strategy: Strategy,
     version: u64,
-    foreseen: Work,
+    estimated_work: Work,
     spent: Duration,
     /// Samples of the predicted remaining work and the time spent until then.
-    course: Vec<(Work, Duration)>,
+    history: Vec<(Work, Duration)>,
 }
 
 /// Chooses strategies, and learns from their measured times.
 #[derive(Debug, Clone)]
-pub struct Governor {
-    relaxation: Experience,
-    path: Experience,
-    iteration: Experience,
+pub struct Planner {
+    relaxation: Calibration,
+    factor_update: Calibration,
+    iteration: Calibration,
     run: Option<Run>,
-    accounts: Accounts,
+    budgets: TimeBudgets,
     /// Seconds spent since the system was last settled, or since that time was last credited to a missing setup.
-    since: f64,
+    unsettled_seconds: f64,
 }
 
-impl Default for Governor {
+impl Default for Planner {
     fn default() -> Self {
         Self {
-            relaxation: Experience::of(Forecasts::Rough),
-            path: Experience::of(Forecasts::Counted),
-            iteration: Experience::of(Forecasts::Counted),
+            relaxation: Calibration::new(EstimateQuality::Rough),
+            factor_update: Calibration::new(EstimateQuality::Exact),
+            iteration: Calibration::new(EstimateQuality::Exact),
             run: None,
-            accounts: Accounts::default(),
-            since: 0.0,
+            budgets: TimeBudgets::default(),
+            unsettled_seconds: 0.0,
         }
     }
 }
 
-impl Governor {
+impl Planner {
     /// Chooses the next strategy. Returns `None` if there is nothing to do or no strategy is available.
-    pub fn choose(&self, offers: &[Offer]) -> Option<Plan> {
-        let forecasts: Vec<Forecast> = offers.iter().map(|offer| self.forecast(offer)).collect();
-        let busy: Vec<(usize, f64)> = offers
+    pub fn choose(&self, estimates: &[CostEstimate]) -> Option<Plan> {
+        let forecasts: Vec<Forecast> =
+            estimates.iter().map(|estimate| self.forecast(estimate)).collect();
+        let candidates: Vec<(usize, f64)> = estimates
             .iter()
             .enumerate()
-            .filter(|(_, offer)| offer.predicted.nonzeros > 0)
-            .map(|(at, offer)| (at, self.price(offer, &forecasts[at])))
+            .filter(|(_, estimate)| estimate.predicted.nonzeros > 0)
+            .map(|(index, estimate)| (index, self.cost(estimate, &forecasts[index])))
             .collect();
-        if busy.is_empty() {
-            return self.choose_set_up(offers, forecasts);
+        if candidates.is_empty() {
+            return self.choose_setup(estimates, forecasts);
         }
-        let allowed = |at: usize| !self.accounts.is_abandoned(offers[at].engine);
-        let least = |among: &mut dyn Iterator<Item = (usize, f64)>| {
+        let allowed = |index: usize| !self.budgets.is_abandoned(estimates[index].strategy);
+        let cheapest = |among: &mut dyn Iterator<Item = (usize, f64)>| {
             among.min_by(|a, b| a.1.total_cmp(&b.1))
         };
-        let (best, price) = least(&mut busy.iter().copied().filter(|(at, _)| allowed(*at)))
-            .or_else(|| least(&mut busy.iter().copied()))?;
-        let rival_of =
-            |chosen: usize| least(&mut busy.iter().copied().filter(|(at, _)| *at != chosen));
-        let (chosen, abandons) = match self.continued(offers) {
-            None => (self.explored(offers, &busy, price).unwrap_or(best), false),
-            Some(at) => match rival_of(at) {
-                Some((rival, price)) if self.is_hopeless(&offers[at], price) => (rival, true),
-                Some(_) | None => (at, false),
+        let (best, cost) =
+            cheapest(&mut candidates.iter().copied().filter(|(index, _)| allowed(*index)))
+                .or_else(|| cheapest(&mut candidates.iter().copied()))?;
+        let best_alternative = |chosen: usize| {
+            cheapest(&mut candidates.iter().copied().filter(|(index, _)| *index != chosen))
+        };
+        let (chosen, abandons) = match self.continued_run(estimates) {
+            None => (self.explore(estimates, &candidates, cost).unwrap_or(best), false),
+            Some(index) => match best_alternative(index) {
+                Some((alternative, cost)) if self.should_abandon(&estimates[index], cost) => {
+                    (alternative, true)
+                }
+                Some(_) | None => (index, false),
             },
         };
-        let rival = rival_of(chosen).map_or(f64::INFINITY, |(_, price)| price);
-        Some(Plan { abandons, ..self.plan(offers, chosen, forecasts, rival) })
+        let alternative = best_alternative(chosen).map_or(f64::INFINITY, |(_, cost)| cost);
+        Some(Plan { abandons, ..self.plan(estimates, chosen, forecasts, alternative) })
     }
 
     /// Whether a run of relaxation is far from its end, given that the next best strategy would take `rival` seconds.
-    fn is_hopeless(&self, offer: &Offer, rival: f64) -> bool {
-        let spent = self.accounts.spent(offer.engine).as_secs_f64();
-        let rest = self.experience(offer.engine).foresee_rest(offer.predicted);
-        offer.engine == EngineName::Relaxation
-            && spent >= ON_ITS_WAY * rival
-            && rest.is_some_and(|rest| rest > HOPELESS * rival)
+    fn should_abandon(&self, estimate: &CostEstimate, alternative: f64) -> bool {
+        let spent = self.budgets.spent(estimate.strategy).as_secs_f64();
+        let remaining = self.calibration(estimate.strategy).predict_remaining(estimate.predicted);
+        estimate.strategy == Strategy::Relaxation
+            && spent >= WARMUP_FRACTION * alternative
+            && remaining.is_some_and(|remaining| remaining > ABANDON_FACTOR * alternative)
     }
 
     /// Returns the predicted time of an offer's setup.
-    pub fn set_up_time(&self, offer: &Offer) -> Duration {
-        Duration::from_secs_f64(self.forecast(offer).set_up.min(1e9))
+    pub fn setup_time(&self, estimate: &CostEstimate) -> Duration {
+        Duration::from_secs_f64(self.forecast(estimate).setup.min(1e9))
     }
 
     /// Records the result and the duration of a plan.
-    pub fn learn(&mut self, plan: &Plan, done: &LiveWork, took: Duration) {
+    pub fn record(&mut self, plan: &Plan, result: &WorkReport, elapsed: Duration) {
         if plan.abandons
             && let Some(run) = self.run.take()
         {
             self.abandon(run, plan.predicted);
         }
-        let seconds = took.as_secs_f64();
-        if let LiveEnd::Prepared(_) = &done.end {
-            self.learn_set_up(plan.engine, done.work, took);
+        let seconds = elapsed.as_secs_f64();
+        if let WorkEnd::Prepared(_) = &result.end {
+            self.record_setup(plan.strategy, result.work, elapsed);
             // A setup that became necessary during a run counts toward the time of that run.
-            let is_its = |run: &&mut Run| (run.engine, run.version) == (plan.engine, plan.version);
-            self.run.as_mut().filter(is_its).into_iter().for_each(|run| run.spent += took);
+            let is_same_run =
+                |run: &&mut Run| (run.strategy, run.version) == (plan.strategy, plan.version);
+            self.run.as_mut().filter(is_same_run).into_iter().for_each(|run| run.spent += elapsed);
             return;
         }
-        self.experience_mut(plan.engine).worked(done.work, seconds);
+        self.calibration_mut(plan.strategy).record_work(result.work, seconds);
         let mut run = match self.run.take() {
-            Some(run) if (run.engine, run.version) == (plan.engine, plan.version) => run,
+            Some(run) if (run.strategy, run.version) == (plan.strategy, plan.version) => run,
             // An update arrived during the run, so its prediction starts again.
             Some(_) | None => Run {
-                engine: plan.engine,
+                strategy: plan.strategy,
                 version: plan.version,
-                foreseen: plan.foreseen,
+                estimated_work: plan.estimated_work,
                 spent: Duration::ZERO,
-                course: vec![],
+                history: vec![],
             },
         };
-        run.note_call(plan);
-        run.spent += took;
-        let own = plan.others.iter().find(|forecast| forecast.engine == plan.engine);
-        let foreseen = own.map_or(0.0, |forecast| forecast.work);
-        self.accounts.spend(plan.engine, plan.version, foreseen, took);
-        self.note_never_settled(plan, seconds);
-        let is_overdrawn = self.accounts.left(plan.engine, plan.budget).is_zero();
-        match done.end {
-            LiveEnd::Settled => {
-                self.settled(&run, &plan.others);
-                self.accounts = Accounts::default();
-                self.since = 0.0;
+        run.record_sample(plan);
+        run.spent += elapsed;
+        let own = plan.forecasts.iter().find(|forecast| forecast.strategy == plan.strategy);
+        let predicted = own.map_or(0.0, |forecast| forecast.work);
+        self.budgets.spend(plan.strategy, plan.version, predicted, elapsed);
+        self.credit_missing_setups(plan, seconds);
+        let is_over_budget = self.budgets.remaining(plan.strategy, plan.budget).is_zero();
+        match result.end {
+            WorkEnd::Settled => {
+                self.record_success(&run, &plan.forecasts);
+                self.budgets = TimeBudgets::default();
+                self.unsettled_seconds = 0.0;
             }
-            LiveEnd::Failed(_) => {
+            WorkEnd::Failed(_) => {
                 let seconds = 2.0 * run.spent.as_secs_f64();
-                self.experience_mut(run.engine).gave_up(run.foreseen, seconds);
+                self.calibration_mut(run.strategy).record_failure(run.estimated_work, seconds);
             }
-            LiveEnd::Paused if is_overdrawn => self.abandon(run, plan.rival()),
-            LiveEnd::Paused => self.run = Some(run),
-            LiveEnd::Prepared(_) => unreachable!("handled above"),
+            WorkEnd::Paused if is_over_budget => self.abandon(run, plan.alternative_time()),
+            WorkEnd::Paused => self.run = Some(run),
+            WorkEnd::Prepared(_) => unreachable!("handled above"),
         }
     }
 
     /// Records the duration of a setup, also of one that ran in the background.
-    pub fn learn_set_up(&mut self, engine: EngineName, work: Work, took: Duration) {
-        self.experience_mut(engine).set_up(work, took.as_secs_f64());
+    pub fn record_setup(&mut self, strategy: Strategy, work: Work, elapsed: Duration) {
+        self.calibration_mut(strategy).record_setup(work, elapsed.as_secs_f64());
     }
 
     /// Credits missing setups during a continuous stream of updates, in which the system may never settle.
-    fn note_never_settled(&mut self, plan: &Plan, took: f64) {
-        self.since += took;
-        let would_have =
-            |other: &&Forecast| other.set_up > 0.0 && self.since >= UNSETTLED_TIMES * other.work;
-        let others: Vec<Forecast> = plan.others.iter().filter(would_have).copied().collect();
-        let since = self.since;
+    fn credit_missing_setups(&mut self, plan: &Plan, elapsed: f64) {
+        self.unsettled_seconds += elapsed;
+        let would_have_settled = |other: &&Forecast| {
+            other.setup > 0.0 && self.unsettled_seconds >= UNSETTLED_FACTOR * other.work
+        };
+        let others: Vec<Forecast> =
+            plan.forecasts.iter().filter(would_have_settled).copied().collect();
+        let unsettled_seconds = self.unsettled_seconds;
         for other in &others {
-            self.experience_mut(other.engine).regret += since - other.work;
-            self.since = 0.0;
+            self.calibration_mut(other.strategy).regret += unsettled_seconds - other.work;
+            self.unsettled_seconds = 0.0;
         }
     }
 
-    fn settled(&mut self, run: &Run, others: &[Forecast]) {
+    fn record_success(&mut self, run: &Run, others: &[Forecast]) {
         let spent = run.spent.as_secs_f64();
-        self.experience_mut(run.engine).ran(run.on_its_way());
+        self.calibration_mut(run.strategy).record_samples(run.samples_after_warmup());
         let would_have_won = |other: &Forecast| {
-            other.engine != run.engine && other.set_up == 0.0 && other.work < spent
+            other.strategy != run.strategy && other.setup == 0.0 && other.work < spent
         };
         let has_lost = others.iter().any(would_have_won);
-        for name in EngineName::ALL {
-            let experience = self.experience_mut(name);
-            match name == run.engine {
-                true => experience.settled(run.foreseen, spent, has_lost),
-                false => experience.passed(run.foreseen),
+        for candidate in Strategy::ALL {
+            let calibration = self.calibration_mut(candidate);
+            match candidate == run.strategy {
+                true => calibration.record_success(run.estimated_work, spent, has_lost),
+                false => calibration.record_skip(run.estimated_work),
             }
         }
-        for other in others.iter().filter(|other| other.set_up > 0.0) {
-            let experience = self.experience_mut(other.engine);
-            experience.regret += (spent - other.work).max(0.0);
+        for other in others.iter().filter(|other| other.setup > 0.0) {
+            let calibration = self.calibration_mut(other.strategy);
+            calibration.regret += (spent - other.work).max(0.0);
         }
     }
 
     /// Abandons a run for a strategy that is predicted to take `other`.
     fn abandon(&mut self, run: Run, other: Duration) {
         // This includes the time spent before later updates arrived.
-        let spent = self.accounts.abandon(run.engine, other);
-        self.experience_mut(run.engine).gave_up(run.foreseen, (spent + other).as_secs_f64());
+        let spent = self.budgets.abandon(run.strategy, other);
+        self.calibration_mut(run.strategy)
+            .record_failure(run.estimated_work, (spent + other).as_secs_f64());
     }
 
     /// Returns the index of the strategy whose run continues, if no update has arrived since.
-    fn continued(&self, offers: &[Offer]) -> Option<usize> {
+    fn continued_run(&self, estimates: &[CostEstimate]) -> Option<usize> {
         let run = self.run.as_ref()?;
-        let is_it = |offer: &Offer| (offer.engine, offer.version) == (run.engine, run.version);
-        offers.iter().position(|offer| is_it(offer) && offer.predicted.nonzeros > 0)
+        let is_same_run = |estimate: &CostEstimate| {
+            (estimate.strategy, estimate.version) == (run.strategy, run.version)
+        };
+        estimates
+            .iter()
+            .position(|estimate| is_same_run(estimate) && estimate.predicted.nonzeros > 0)
     }
 
     /// Returns a strategy to explore although it is not predicted to be the best.
-    fn explored(&self, offers: &[Offer], busy: &[(usize, f64)], best: f64) -> Option<usize> {
-        let is_due = |&(at, price): &(usize, f64)| {
-            let offer = &offers[at];
-            let experience = self.experience(offer.engine);
-            let is_ready = offer.set_up.nonzeros == 0;
-            let times_max = match experience.is_new_to(offer.predicted) {
-                true if offer.engine == EngineName::Relaxation => UNTRIED_MAX_WITH_BUDGET,
-                true => UNTRIED_MAX,
-                false if experience.is_due_again(offer.predicted) => RETRY_MAX,
+    fn explore(
+        &self,
+        estimates: &[CostEstimate],
+        candidates: &[(usize, f64)],
+        best: f64,
+    ) -> Option<usize> {
+        let is_due = |&(index, cost): &(usize, f64)| {
+            let estimate = &estimates[index];
+            let calibration = self.calibration(estimate.strategy);
+            let is_ready = estimate.setup.nonzeros == 0;
+            let max_factor = match calibration.is_untried(estimate.predicted) {
+                true if estimate.strategy == Strategy::Relaxation => MAX_BUDGETED_EXPLORE_FACTOR,
+                true => MAX_EXPLORE_FACTOR,
+                false if calibration.is_due_for_retry(estimate.predicted) => MAX_RETRY_FACTOR,
                 false => return false,
             };
-            let is_close = price <= times_max * best;
-            is_ready && !self.accounts.is_abandoned(offer.engine) && price > best && is_close
+            let is_close = cost <= max_factor * best;
+            is_ready && !self.budgets.is_abandoned(estimate.strategy) && cost > best && is_close
         };
-        busy.iter().find(|candidate| is_due(candidate)).map(|(at, _)| *at)
+        candidates.iter().find(|candidate| is_due(candidate)).map(|(index, _)| *index)
     }
 
     /// Chooses a setup that is worth running while the system is settled.
-    fn choose_set_up(&self, offers: &[Offer], forecasts: Vec<Forecast>) -> Option<Plan> {
-        let pays = |&at: &usize| {
-            let set_up = forecasts[at].set_up;
-            let regret = self.experience(offers[at].engine).regret;
-            set_up > 0.0 && (set_up <= IDLE_FREE.as_secs_f64() || regret >= IDLE_PART * set_up)
+    fn choose_setup(&self, estimates: &[CostEstimate], forecasts: Vec<Forecast>) -> Option<Plan> {
+        let pays_off = |&index: &usize| {
+            let setup = forecasts[index].setup;
+            let regret = self.calibration(estimates[index].strategy).regret;
+            setup > 0.0
+                && (setup <= MAX_FREE_IDLE_SETUP.as_secs_f64()
+                    || regret >= IDLE_PAYBACK_FRACTION * setup)
         };
-        let at = (0..offers.len()).find(pays)?;
-        Some(self.plan(offers, at, forecasts, f64::INFINITY))
+        let index = (0..estimates.len()).find(pays_off)?;
+        Some(self.plan(estimates, index, forecasts, f64::INFINITY))
     }
 
-    fn plan(&self, offers: &[Offer], at: usize, forecasts: Vec<Forecast>, rival: f64) -> Plan {
-        let (offer, forecast) = (&offers[at], forecasts[at]);
-        let speed = self.experience(offer.engine).speed();
-        let budget = match offer.engine {
-            EngineName::Relaxation if rival.is_finite() => self.budget(offer, rival),
-            EngineName::Relaxation | EngineName::FactorUpdate | EngineName::Iteration => {
-                Duration::MAX
-            }
+    fn plan(
+        &self,
+        estimates: &[CostEstimate],
+        index: usize,
+        forecasts: Vec<Forecast>,
+        alternative: f64,
+    ) -> Plan {
+        let (estimate, forecast) = (&estimates[index], forecasts[index]);
+        let seconds_per_entry = self.calibration(estimate.strategy).seconds_per_entry();
+        let budget = match estimate.strategy {
+            Strategy::Relaxation if alternative.is_finite() => self.budget(estimate, alternative),
+            Strategy::Relaxation | Strategy::FactorUpdate | Strategy::Iteration => Duration::MAX,
         };
-        let left = self.accounts.left(offer.engine, budget);
-        let slice = left.min(SLICE).as_secs_f64();
-        let entries = (slice / speed.max(1e-12)) as u64;
+        let remaining = self.budgets.remaining(estimate.strategy, budget);
+        let slice = remaining.min(SLICE).as_secs_f64();
+        let entries = (slice / seconds_per_entry.max(1e-12)) as u64;
         Plan {
-            engine: offer.engine,
-            predicted: Duration::from_secs_f64((forecast.work + forecast.set_up).min(1e9)),
-            set_up: self.set_up_time(offer),
-            entries_max: entries.max(offer.step.nonzeros).max(1),
-            foreseen: offer.predicted,
-            version: offer.version,
+            strategy: estimate.strategy,
+            predicted: Duration::from_secs_f64((forecast.work + forecast.setup).min(1e9)),
+            setup: self.setup_time(estimate),
+            max_entries: entries.max(estimate.step.nonzeros).max(1),
+            estimated_work: estimate.predicted,
+            version: estimate.version,
             budget,
             abandons: false,
-            others: forecasts,
+            forecasts,
         }
     }
 
     /// Returns the time budget of a strategy, given that the next best would take `rival` seconds.
-    fn budget(&self, offer: &Offer, rival: f64) -> Duration {
-        let spent = self.accounts.spent(offer.engine).as_secs_f64();
-        let run = self.run.as_ref().filter(|run| run.engine == offer.engine);
-        let by_course = run.map_or(f64::INFINITY, |run| run.rest(offer.predicted));
-        let by_others = self.experience(offer.engine).foresee_rest(offer.predicted);
-        let rest = by_others.map_or(by_course, |rest| rest.max(by_course));
-        let until_settled = if rest <= rival { spent + HOPELESS * rest } else { 0.0 };
-        let at_most = BUDGET_MAX * rival;
-        let seconds = (BUDGET * rival).max(until_settled.max(BUDGET_MIN).min(at_most));
+    fn budget(&self, estimate: &CostEstimate, alternative: f64) -> Duration {
+        let spent = self.budgets.spent(estimate.strategy).as_secs_f64();
+        let run = self.run.as_ref().filter(|run| run.strategy == estimate.strategy);
+        let from_history =
+            run.map_or(f64::INFINITY, |run| run.remaining_seconds(estimate.predicted));
+        let from_calibration =
+            self.calibration(estimate.strategy).predict_remaining(estimate.predicted);
+        let remaining =
+            from_calibration.map_or(from_history, |remaining| remaining.max(from_history));
+        let until_settled =
+            if remaining <= alternative { spent + ABANDON_FACTOR * remaining } else { 0.0 };
+        let limit = MAX_BUDGET_FACTOR * alternative;
+        let seconds =
+            (BUDGET_FACTOR * alternative).max(until_settled.max(MIN_BUDGET_SECONDS).min(limit));
         Duration::from_secs_f64(seconds.min(1e6))
     }
 
-    fn forecast(&self, offer: &Offer) -> Forecast {
-        let experience = self.experience(offer.engine);
+    fn forecast(&self, estimate: &CostEstimate) -> Forecast {
+        let calibration = self.calibration(estimate.strategy);
         Forecast {
-            engine: offer.engine,
-            work: experience.foresee(offer.predicted),
-            set_up: experience.foresee_set_up(offer.set_up),
+            strategy: estimate.strategy,
+            work: calibration.predict(estimate.predicted),
+            setup: calibration.predict_setup(estimate.setup),
         }
     }
 
     /// Returns the cost of an offer in seconds. Its setup counts in full until it would have paid for itself, and is
     /// free afterwards.
-    fn price(&self, offer: &Offer, forecast: &Forecast) -> f64 {
-        let regret = self.experience(offer.engine).regret;
-        let has_paid = regret >= BUSY_PART * forecast.set_up;
-        forecast.work + if has_paid { 0.0 } else { forecast.set_up }
+    fn cost(&self, estimate: &CostEstimate, forecast: &Forecast) -> f64 {
+        let regret = self.calibration(estimate.strategy).regret;
+        let has_paid_off = regret >= BUSY_PAYBACK_FRACTION * forecast.setup;
+        forecast.work + if has_paid_off { 0.0 } else { forecast.setup }
     }
 
-    fn experience(&self, engine: EngineName) -> &Experience {
-        match engine {
-            EngineName::Relaxation => &self.relaxation,
-            EngineName::FactorUpdate => &self.path,
-            EngineName::Iteration => &self.iteration,
+    fn calibration(&self, strategy: Strategy) -> &Calibration {
+        match strategy {
+            Strategy::Relaxation => &self.relaxation,
+            Strategy::FactorUpdate => &self.factor_update,
+            Strategy::Iteration => &self.iteration,
         }
     }
 
-    fn experience_mut(&mut self, engine: EngineName) -> &mut Experience {
-        match engine {
-            EngineName::Relaxation => &mut self.relaxation,
-            EngineName::FactorUpdate => &mut self.path,
-            EngineName::Iteration => &mut self.iteration,
+    fn calibration_mut(&mut self, strategy: Strategy) -> &mut Calibration {
+        match strategy {
+            Strategy::Relaxation => &mut self.relaxation,
+            Strategy::FactorUpdate => &mut self.factor_update,
+            Strategy::Iteration => &mut self.iteration,
         }
     }
 }
 
 impl Plan {
     /// Returns the predicted time of the best other strategy, including its setup.
-    fn rival(&self) -> Duration {
-        let others = self.others.iter().filter(|other| other.engine != self.engine);
-        let least = others.map(|other| other.work + other.set_up).fold(1e6, f64::min);
-        Duration::from_secs_f64(least)
+    fn alternative_time(&self) -> Duration {
+        let others = self.forecasts.iter().filter(|other| other.strategy != self.strategy);
+        let min = others.map(|other| other.work + other.setup).fold(1e6, f64::min);
+        Duration::from_secs_f64(min)
     }
 }
 
 impl Run {
     /// Samples the predicted remaining work before a call. Drops every other sample when there are too many.
-    fn note_call(&mut self, plan: &Plan) {
-        if self.course.len() >= COURSE_MAX {
-            let mut at = 0;
-            self.course.retain(|_| {
-                at += 1;
-                at % 2 == 1
+    fn record_sample(&mut self, plan: &Plan) {
+        if self.history.len() >= MAX_HISTORY {
+            let mut index = 0;
+            self.history.retain(|_| {
+                index += 1;
+                index % 2 == 1
             });
         }
-        self.course.push((plan.foreseen, self.spent));
+        self.history.push((plan.estimated_work, self.spent));
     }
 
     /// Extrapolates the remaining seconds from the second half of the run. Infinite if the remaining work is not
     /// decreasing.
-    fn rest(&self, left: Work) -> f64 {
+    fn remaining_seconds(&self, remaining: Work) -> f64 {
         let from = self.spent / 2;
-        let Some((then, at)) = self.course.iter().find(|(_, spent)| *spent >= from) else {
+        let Some((earlier, sampled_at)) = self.history.iter().find(|(_, spent)| *spent >= from)
+        else {
             return f64::INFINITY;
         };
-        let fallen = then.nonzeros as f64 - left.nonzeros as f64;
-        match fallen > 0.0 {
-            true => left.nonzeros as f64 * (self.spent - *at).as_secs_f64() / fallen,
+        let decrease = earlier.nonzeros as f64 - remaining.nonzeros as f64;
+        match decrease > 0.0 {
+            true => remaining.nonzeros as f64 * (self.spent - *sampled_at).as_secs_f64() / decrease,
             false => f64::INFINITY,
         }
     }
 
     /// Returns the predicted remaining work at each sample after the start, with the seconds that it actually took.
-    fn on_its_way(&self) -> impl Iterator<Item = (Work, f64)> + '_ {
-        let from = self.spent.mul_f64(ON_ITS_WAY);
-        let late = self.course.iter().filter(move |(_, spent)| *spent > from);
-        late.map(|(left, spent)| (*left, (self.spent - *spent).as_secs_f64()))
+    fn samples_after_warmup(&self) -> impl Iterator<Item = (Work, f64)> + '_ {
+        let from = self.spent.mul_f64(WARMUP_FRACTION);
+        let late = self.history.iter().filter(move |(_, spent)| *spent > from);
+        late.map(|(remaining, spent)| (*remaining, (self.spent - *spent).as_secs_f64()))
     }
 }
 
@@ -435,32 +465,32 @@ mod tests {
 
     /// An engine as it is foreseen and as it is, for one kind of change.
     #[derive(Clone, Copy)]
-    struct Truth {
-        engine: EngineName,
-        foreseen: u64,
+    struct MockStrategy {
+        strategy: Strategy,
+        predicted: u64,
         /// Entries that it really touches, and nanoseconds for each.
         entries: u64,
         speed: f64,
         /// Entries of its set-up, which is needed for every change or once.
-        set_up: u64,
-        wears_out: bool,
+        setup: u64,
+        goes_stale: bool,
         /// Entries of a set-up that every run turns out to need when it has begun.
-        renewal: u64,
+        rebuild: u64,
         /// What is left is foreseen as it is once the work has begun.
-        shows: bool,
+        reveals_remaining: bool,
     }
 
-    impl Truth {
-        fn of(engine: EngineName, foreseen: u64, entries: u64, speed: f64) -> Self {
+    impl MockStrategy {
+        fn new(strategy: Strategy, predicted: u64, entries: u64, speed: f64) -> Self {
             Self {
-                engine,
-                foreseen,
+                strategy,
+                predicted,
                 entries,
                 speed,
-                set_up: 0,
-                wears_out: false,
-                renewal: 0,
-                shows: false,
+                setup: 0,
+                goes_stale: false,
+                rebuild: 0,
+                reveals_remaining: false,
             }
         }
 
@@ -471,93 +501,97 @@ mod tests {
 
     /// Plays changes through, the truth of each one given by its number; returns what the governor took
     /// and what the best fixed engine would have, set-ups included.
-    fn play(changes: u64, truths: impl Fn(u64) -> Vec<Truth>) -> (f64, f64) {
-        let mut governor = Governor::default();
+    fn simulate(updates: u64, mocks: impl Fn(u64) -> Vec<MockStrategy>) -> (f64, f64) {
+        let mut planner = Planner::default();
         let mut ready = [false; 3];
-        let at = |engine| EngineName::ALL.iter().position(|name| *name == engine).unwrap();
-        let (mut took, mut alone) = (0.0, [0.0; 3]);
-        for version in 0..changes {
-            let truths = truths(version);
-            for truth in &truths {
-                let is_set_up = version == 0 || truth.wears_out;
-                let set_up = truth.renewal + if is_set_up { truth.set_up } else { 0 };
-                alone[at(truth.engine)] += truth.seconds() + set_up as f64 * 1.5e-9;
-                ready[at(truth.engine)] &= !truth.wears_out;
+        let index_of =
+            |strategy| Strategy::ALL.iter().position(|candidate| *candidate == strategy).unwrap();
+        let (mut elapsed, mut fixed_times) = (0.0, [0.0; 3]);
+        for version in 0..updates {
+            let mocks = mocks(version);
+            for mock in &mocks {
+                let is_setup = version == 0 || mock.goes_stale;
+                let setup = mock.rebuild + if is_setup { mock.setup } else { 0 };
+                fixed_times[index_of(mock.strategy)] += mock.seconds() + setup as f64 * 1.5e-9;
+                ready[index_of(mock.strategy)] &= !mock.goes_stale;
             }
-            let mut renewed = [false; 3];
-            let mut left: Vec<u64> = truths.iter().map(|truth| truth.entries).collect();
+            let mut rebuilt = [false; 3];
+            let mut remaining: Vec<u64> = mocks.iter().map(|mock| mock.entries).collect();
             for calls in 0.. {
                 assert!(calls < 10_000, "change {version} is never settled");
-                let offer = |(truth, left): (&Truth, &u64)| {
-                    let part = *left as f64 / truth.entries as f64;
-                    let is_due = part < 1.0 && !renewed[at(truth.engine)];
-                    let set_up = match ready[at(truth.engine)] {
-                        true if is_due => truth.renewal,
+                let estimate = |(mock, remaining): (&MockStrategy, &u64)| {
+                    let fraction = *remaining as f64 / mock.entries as f64;
+                    let is_due = fraction < 1.0 && !rebuilt[index_of(mock.strategy)];
+                    let setup = match ready[index_of(mock.strategy)] {
+                        true if is_due => mock.rebuild,
                         true => 0,
-                        false => truth.set_up,
+                        false => mock.setup,
                     };
-                    let foreseen = match truth.shows && part < 1.0 {
-                        true => *left,
-                        false => (truth.foreseen as f64 * part) as u64,
+                    let predicted = match mock.reveals_remaining && fraction < 1.0 {
+                        true => *remaining,
+                        false => (mock.predicted as f64 * fraction) as u64,
                     };
-                    Offer {
-                        engine: truth.engine,
-                        predicted: entries(foreseen.max(1)),
-                        set_up: entries(set_up),
+                    CostEstimate {
+                        strategy: mock.strategy,
+                        predicted: entries(predicted.max(1)),
+                        setup: entries(setup),
                         step: entries(1_000),
                         version,
                     }
                 };
-                let offers: Vec<Offer> = truths.iter().zip(&left).map(offer).collect();
-                let plan = governor.choose(&offers).expect("somebody can work");
-                let chosen = truths.iter().position(|t| t.engine == plan.engine).unwrap();
-                let truth = &truths[chosen];
-                let (work, end, seconds) = if offers[chosen].set_up.nonzeros > 0 {
-                    renewed[at(truth.engine)] |= ready[at(truth.engine)];
-                    ready[at(truth.engine)] = true;
-                    let work = offers[chosen].set_up;
+                let estimates: Vec<CostEstimate> =
+                    mocks.iter().zip(&remaining).map(estimate).collect();
+                let plan = planner.choose(&estimates).expect("somebody can work");
+                let chosen = mocks.iter().position(|t| t.strategy == plan.strategy).unwrap();
+                let mock = &mocks[chosen];
+                let (work, end, seconds) = if estimates[chosen].setup.nonzeros > 0 {
+                    rebuilt[index_of(mock.strategy)] |= ready[index_of(mock.strategy)];
+                    ready[index_of(mock.strategy)] = true;
+                    let work = estimates[chosen].setup;
                     let preparation = Preparation { description: String::new(), work };
-                    (work, LiveEnd::Prepared(preparation), work.nonzeros as f64 * 1.5e-9)
+                    (work, WorkEnd::Prepared(preparation), work.nonzeros as f64 * 1.5e-9)
                 } else {
-                    let done = left[chosen].min(plan.entries_max);
-                    left[chosen] -= done;
-                    let end = if left[chosen] == 0 { LiveEnd::Settled } else { LiveEnd::Paused };
-                    (entries(done), end, done as f64 * truth.speed * 1e-9)
+                    let done = remaining[chosen].min(plan.max_entries);
+                    remaining[chosen] -= done;
+                    let end =
+                        if remaining[chosen] == 0 { WorkEnd::Settled } else { WorkEnd::Paused };
+                    (entries(done), end, done as f64 * mock.speed * 1e-9)
                 };
-                took += seconds;
-                let is_settled = end == LiveEnd::Settled;
-                governor.learn(&plan, &LiveWork { work, end }, Duration::from_secs_f64(seconds));
+                elapsed += seconds;
+                let is_settled = end == WorkEnd::Settled;
+                planner.record(&plan, &WorkReport { work, end }, Duration::from_secs_f64(seconds));
                 if is_settled {
                     break;
                 }
             }
         }
-        let used = |at: &usize| alone[*at] > 0.0;
-        let best = (0..3).filter(used).map(|at| alone[at]).fold(f64::INFINITY, f64::min);
-        (took, best)
+        let used = |index_of: &usize| fixed_times[*index_of] > 0.0;
+        let best =
+            (0..3).filter(used).map(|index_of| fixed_times[index_of]).fold(f64::INFINITY, f64::min);
+        (elapsed, best)
     }
 
     fn entries(nonzeros: u64) -> Work {
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
-    fn check(changes: u64, ratio_max: f64, truths: impl Fn(u64) -> Vec<Truth>) {
-        let (took, best) = play(changes, truths);
-        assert!(took <= ratio_max * best, "{took} s, the best fixed choice {best} s");
+    fn check(updates: u64, max_ratio: f64, mocks: impl Fn(u64) -> Vec<MockStrategy>) {
+        let (elapsed, best) = simulate(updates, mocks);
+        assert!(elapsed <= max_ratio * best, "{elapsed} s, the best fixed choice {best} s");
     }
 
     /// An offer of an engine that is set up.
-    fn ready(engine: EngineName, foreseen: u64, version: u64) -> Offer {
-        let (predicted, step) = (entries(foreseen), entries(1_000));
-        Offer { engine, predicted, set_up: Work::default(), step, version }
+    fn ready(strategy: Strategy, estimated: u64, version: u64) -> CostEstimate {
+        let (predicted, step) = (entries(estimated), entries(1_000));
+        CostEstimate { strategy, predicted, setup: Work::default(), step, version }
     }
 
-    const RELAXATION: EngineName = EngineName::Relaxation;
-    const ITERATION: EngineName = EngineName::Iteration;
-    const PATH: EngineName = EngineName::FactorUpdate;
+    const RELAXATION: Strategy = Strategy::Relaxation;
+    const ITERATION: Strategy = Strategy::Iteration;
+    const FACTOR_UPDATE: Strategy = Strategy::FactorUpdate;
 
     #[test]
-    fn a_set_up_is_made_in_the_background_when_it_is_long_or_may_become_so() {
+    fn potentially_long_setup_runs_in_background() {
         let short = Duration::from_micros(300);
         let few = Work { nonzeros: 10_000, flops: 20_000 };
         let many = Work { nonzeros: 40_000_000, flops: 0 };
@@ -567,66 +601,68 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_that_changes_on_the_way_keep_from_its_end_is_abandoned_all_the_same() {
-        let mut governor = Governor::default();
+    fn strategy_that_falls_behind_updates_is_abandoned() {
+        let mut planner = Planner::default();
         let (mut relaxed, mut iterated) = (Duration::ZERO, Duration::ZERO);
-        let took = Duration::from_micros(200);
+        let elapsed = Duration::from_micros(200);
         // Relaxation is foreseen to take a hundredth of the other, and is never done before the next
         // change.
         for version in 0..2_000 {
-            let offers = [ready(RELAXATION, 10_000, version), ready(ITERATION, 1_000_000, version)];
-            let plan = governor.choose(&offers).unwrap();
-            let is_relaxed = plan.engine == RELAXATION;
-            let end = if is_relaxed { LiveEnd::Paused } else { LiveEnd::Settled };
-            *(if is_relaxed { &mut relaxed } else { &mut iterated }) += took;
-            governor.learn(&plan, &LiveWork { work: entries(100_000), end }, took);
+            let estimates =
+                [ready(RELAXATION, 10_000, version), ready(ITERATION, 1_000_000, version)];
+            let plan = planner.choose(&estimates).unwrap();
+            let is_relaxed = plan.strategy == RELAXATION;
+            let end = if is_relaxed { WorkEnd::Paused } else { WorkEnd::Settled };
+            *(if is_relaxed { &mut relaxed } else { &mut iterated }) += elapsed;
+            planner.record(&plan, &WorkReport { work: entries(100_000), end }, elapsed);
         }
         assert!(relaxed < iterated / 10, "{relaxed:?} against {iterated:?}");
     }
 
     #[test]
-    fn an_engine_that_does_what_changes_add_is_not_abandoned_for_never_being_done() {
-        let mut governor = Governor::default();
+    fn strategy_that_keeps_up_with_updates_is_not_abandoned() {
+        let mut planner = Planner::default();
         let mut iterated = 0;
         // Each call does what was foreseen, and as much comes anew: settled never, behind never.
         for version in 0..2_000 {
-            let offers =
+            let estimates =
                 [ready(RELAXATION, 100_000, version), ready(ITERATION, 1_000_000, version)];
-            let plan = governor.choose(&offers).unwrap();
-            iterated += u32::from(plan.engine == ITERATION);
-            let done = LiveWork { work: entries(100_000), end: LiveEnd::Paused };
-            governor.learn(&plan, &done, Duration::from_micros(150));
+            let plan = planner.choose(&estimates).unwrap();
+            iterated += u32::from(plan.strategy == ITERATION);
+            let result = WorkReport { work: entries(100_000), end: WorkEnd::Paused };
+            planner.record(&plan, &result, Duration::from_micros(150));
         }
         assert_eq!(iterated, 0);
     }
 
     #[test]
-    fn a_set_up_that_would_settle_a_storm_is_made_although_nothing_ever_is() {
-        let mut governor = Governor::default();
-        let took = Duration::from_millis(4);
-        let set_up = entries(1 << 30);
-        let asked = (0..10_000).find(|&version| {
-            let path = Offer { set_up, ..ready(PATH, 1_000_000, version) };
-            let plan = governor.choose(&[path, ready(ITERATION, 30_000_000, version)]).unwrap();
-            if plan.engine == ITERATION {
-                let done = LiveWork { work: entries(2_000_000), end: LiveEnd::Paused };
-                governor.learn(&plan, &done, took);
+    fn setup_is_started_during_storm_that_never_settles() {
+        let mut planner = Planner::default();
+        let elapsed = Duration::from_millis(4);
+        let setup = entries(1 << 30);
+        let chosen_at = (0..10_000).find(|&version| {
+            let factor_update = CostEstimate { setup, ..ready(FACTOR_UPDATE, 1_000_000, version) };
+            let plan =
+                planner.choose(&[factor_update, ready(ITERATION, 30_000_000, version)]).unwrap();
+            if plan.strategy == ITERATION {
+                let result = WorkReport { work: entries(2_000_000), end: WorkEnd::Paused };
+                planner.record(&plan, &result, elapsed);
             }
-            plan.engine == PATH
+            plan.strategy == FACTOR_UPDATE
         });
         // Its set-up is foreseen to take 1.6 s: at half of that spent in vain, and not at once.
-        let spent = took * asked.expect("the set-up is asked for") as u32;
+        let spent = elapsed * chosen_at.expect("the set-up is asked for") as u32;
         assert!(spent > Duration::from_millis(800) && spent < Duration::from_millis(3_200));
     }
 
     #[test]
-    fn forecasts_that_are_wrong_by_ten_are_corrected() {
+    fn tenfold_estimate_errors_are_corrected() {
         for (relaxation, iteration) in [(10.0, 1.0), (0.1, 1.0), (1.0, 10.0), (1.0, 0.1)] {
             check(500, 1.3, |_| {
                 let scaled = |factor: f64| (1e6 * factor) as u64;
                 vec![
-                    Truth::of(RELAXATION, 1_000_000, scaled(relaxation), 2.0),
-                    Truth::of(ITERATION, 1_500_000, scaled(iteration), 1.0),
+                    MockStrategy::new(RELAXATION, 1_000_000, scaled(relaxation), 2.0),
+                    MockStrategy::new(ITERATION, 1_500_000, scaled(iteration), 1.0),
                 ]
             });
         }
@@ -686,197 +722,207 @@ mod tests {
     ];
 
     #[test]
-    fn forecasts_that_scatter_within_a_size_do_not_cost_an_engine_its_place() {
-        let truths = |change: u64| {
-            let (foreseen, microseconds) = SCATTERED[(change % 48) as usize];
+    fn noisy_estimates_do_not_demote_best_strategy() {
+        let mocks = |version: u64| {
+            let (predicted, microseconds) = SCATTERED[(version % 48) as usize];
             vec![
-                Truth::of(RELAXATION, foreseen, 1_000 * microseconds, 1.0),
-                Truth::of(ITERATION, 130_000, 130_000, 0.75),
+                MockStrategy::new(RELAXATION, predicted, 1_000 * microseconds, 1.0),
+                MockStrategy::new(ITERATION, 130_000, 130_000, 0.75),
             ]
         };
-        let (took, best) = play(480, truths);
-        assert!(took < 1.08 * best, "{took:e} against {best:e}");
+        let (elapsed, best) = simulate(480, mocks);
+        assert!(elapsed < 1.08 * best, "{elapsed:e} against {best:e}");
     }
 
     #[test]
-    fn relaxation_that_is_foreseen_to_take_three_times_the_best_is_given_a_try() {
-        let truths = |_| {
+    fn relaxation_is_explored_at_three_times_the_best_estimate() {
+        let mocks = |_| {
             vec![
-                Truth::of(EngineName::Relaxation, 3_000_000, 500_000, 1.5),
-                Truth::of(EngineName::Iteration, 1_000_000, 1_000_000, 1.5),
+                MockStrategy::new(Strategy::Relaxation, 3_000_000, 500_000, 1.5),
+                MockStrategy::new(Strategy::Iteration, 1_000_000, 1_000_000, 1.5),
             ]
         };
-        let (took, best) = play(100, truths);
-        assert!(took < 1.1 * best, "{took:e} against {best:e}");
+        let (elapsed, best) = simulate(100, mocks);
+        assert!(elapsed < 1.1 * best, "{elapsed:e} against {best:e}");
     }
 
     #[test]
-    fn one_run_that_is_held_up_does_not_cost_an_engine_its_place() {
-        let truths = |version: u64| {
-            let held_up = if version == 20 { 5.0 } else { 1.0 };
+    fn one_delayed_run_does_not_demote_best_strategy() {
+        let mocks = |version: u64| {
+            let delay = if version == 20 { 5.0 } else { 1.0 };
             vec![
-                Truth::of(EngineName::FactorUpdate, 1_000_000, 1_000_000, 1.5 * held_up),
-                Truth::of(EngineName::Iteration, 1_600_000, 1_600_000, 1.5),
+                MockStrategy::new(Strategy::FactorUpdate, 1_000_000, 1_000_000, 1.5 * delay),
+                MockStrategy::new(Strategy::Iteration, 1_600_000, 1_600_000, 1.5),
             ]
         };
-        let (took, best) = play(40, truths);
-        assert!(took < 1.01 * best, "{took:e} against {best:e}");
+        let (elapsed, best) = simulate(40, mocks);
+        assert!(elapsed < 1.01 * best, "{elapsed:e} against {best:e}");
     }
 
     #[test]
-    fn where_every_third_run_is_held_up_the_shortest_is_still_chosen() {
-        let mut governor = Governor::default();
-        let mut draws = ChaCha8Rng::seed_from_u64(1);
+    fn fastest_strategy_wins_despite_frequent_delays() {
+        let mut planner = Planner::default();
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut relaxed = 0;
         for version in 0..5_000 {
-            let offers = [ready(RELAXATION, 20_000, version), ready(ITERATION, 50_000, version)];
-            let plan = governor.choose(&offers).unwrap();
-            let (work, micros) = match plan.engine == RELAXATION {
+            let estimates = [ready(RELAXATION, 20_000, version), ready(ITERATION, 50_000, version)];
+            let plan = planner.choose(&estimates).unwrap();
+            let (work, micros) = match plan.strategy == RELAXATION {
                 true => (20_000, 50),
                 false => (50_000, 125),
             };
-            relaxed += u64::from(plan.engine == RELAXATION);
-            let held_up = if draws.random_ratio(1, 3) { 3_000 } else { 0 };
-            let done = LiveWork { work: entries(work), end: LiveEnd::Settled };
-            governor.learn(&plan, &done, Duration::from_micros(micros + held_up));
+            relaxed += u64::from(plan.strategy == RELAXATION);
+            let delay = if rng.random_ratio(1, 3) { 3_000 } else { 0 };
+            let result = WorkReport { work: entries(work), end: WorkEnd::Settled };
+            planner.record(&plan, &result, Duration::from_micros(micros + delay));
         }
         assert!(relaxed >= 4_500, "{relaxed} of 5,000");
     }
 
     #[test]
-    fn a_first_run_that_is_held_up_does_not_cost_an_engine_its_place() {
-        let truths = |version: u64| {
-            let held_up = if version == 0 { 2.0 } else { 1.0 };
+    fn delayed_first_run_does_not_demote_best_strategy() {
+        let mocks = |version: u64| {
+            let delay = if version == 0 { 2.0 } else { 1.0 };
             vec![
-                Truth::of(PATH, 1_000_000, 1_000_000, 1.5 * held_up),
-                Truth::of(ITERATION, 1_200_000, 1_200_000, 1.5),
+                MockStrategy::new(FACTOR_UPDATE, 1_000_000, 1_000_000, 1.5 * delay),
+                MockStrategy::new(ITERATION, 1_200_000, 1_200_000, 1.5),
             ]
         };
-        let (took, best) = play(40, truths);
-        assert!(took < 1.01 * best, "{took:e} against {best:e}");
+        let (elapsed, best) = simulate(40, mocks);
+        assert!(elapsed < 1.01 * best, "{elapsed:e} against {best:e}");
     }
 
     #[test]
-    fn a_size_is_learnt_apart_from_the_others() {
+    fn size_classes_are_calibrated_independently() {
         // Single changes are for relaxation, floods for iteration.
-        check(2_000, 1.3, |change| match change % 2 {
+        check(2_000, 1.3, |version| match version % 2 {
             0 => vec![
-                Truth::of(RELAXATION, 2_000, 2_000, 2.0),
-                Truth::of(ITERATION, 2_000_000, 1_000_000, 1.0),
+                MockStrategy::new(RELAXATION, 2_000, 2_000, 2.0),
+                MockStrategy::new(ITERATION, 2_000_000, 1_000_000, 1.0),
             ],
             _ => vec![
-                Truth::of(RELAXATION, 2_000_000, 60_000_000, 2.0),
-                Truth::of(ITERATION, 5_000_000, 5_000_000, 1.0),
+                MockStrategy::new(RELAXATION, 2_000_000, 60_000_000, 2.0),
+                MockStrategy::new(ITERATION, 5_000_000, 5_000_000, 1.0),
             ],
         });
     }
 
     #[test]
-    fn a_small_run_that_took_far_longer_than_foreseen_says_little_of_larger_ones() {
-        let truths = |version: u64| {
-            let foreseen = if version == 0 { 8_000 } else { 1_250_000 };
+    fn slow_small_run_does_not_penalize_larger_runs() {
+        let mocks = |version: u64| {
+            let predicted = if version == 0 { 8_000 } else { 1_250_000 };
             vec![
-                Truth::of(RELAXATION, foreseen, 450_000, 4.0),
-                Truth::of(ITERATION, 2_000_000, 2_000_000, 2.0),
+                MockStrategy::new(RELAXATION, predicted, 450_000, 4.0),
+                MockStrategy::new(ITERATION, 2_000_000, 2_000_000, 2.0),
             ]
         };
-        let (took, best) = play(100, truths);
-        assert!(took < 1.1 * best, "{took:e} against {best:e}");
+        let (elapsed, best) = simulate(100, mocks);
+        assert!(elapsed < 1.1 * best, "{elapsed:e} against {best:e}");
     }
 
     #[test]
-    fn a_push_that_blows_up_now_and_then_is_abandoned_in_time() {
-        check(2_000, 1.3, |change| {
-            let blown = if change % 10 == 9 { 1_000 } else { 1 };
+    fn runaway_push_is_abandoned_in_time() {
+        check(2_000, 1.3, |version| {
+            let blowup = if version % 10 == 9 { 1_000 } else { 1 };
             vec![
-                Truth::of(RELAXATION, 100_000, 100_000 * blown, 2.0),
-                Truth::of(ITERATION, 2_000_000, 2_000_000, 1.0),
+                MockStrategy::new(RELAXATION, 100_000, 100_000 * blowup, 2.0),
+                MockStrategy::new(ITERATION, 2_000_000, 2_000_000, 1.0),
             ]
         });
     }
 
     #[test]
-    fn a_push_that_is_nearly_done_is_not_abandoned() {
-        let truths = |change: u64| {
-            let long = if change % 3 == 2 { 13 } else { 1 };
+    fn nearly_finished_push_is_not_abandoned() {
+        let mocks = |version: u64| {
+            let long = if version % 3 == 2 { 13 } else { 1 };
             vec![
-                Truth { shows: true, ..Truth::of(RELAXATION, 1_000_000, long * 1_000_000, 1.5) },
-                Truth::of(ITERATION, 10_000_000, 10_000_000, 1.5),
+                MockStrategy {
+                    reveals_remaining: true,
+                    ..MockStrategy::new(RELAXATION, 1_000_000, long * 1_000_000, 1.5)
+                },
+                MockStrategy::new(ITERATION, 10_000_000, 10_000_000, 1.5),
             ]
         };
-        let (took, best) = play(1_000, truths);
-        assert!(took < 1.05 * best, "{took:e} against {best:e}");
+        let (elapsed, best) = simulate(1_000, mocks);
+        assert!(elapsed < 1.05 * best, "{elapsed:e} against {best:e}");
     }
 
     #[test]
-    fn a_push_that_is_far_from_done_is_abandoned_before_it_has_used_up_its_budget() {
+    fn slow_push_is_abandoned_before_its_budget_is_spent() {
         // Nobody foresees beforehand which ones blow up.
-        let truths = |change: u64| {
-            let blown = if change % 3 == 2 { 200 } else { 1 };
+        let mocks = |version: u64| {
+            let blowup = if version % 3 == 2 { 200 } else { 1 };
             vec![
-                Truth { shows: true, ..Truth::of(RELAXATION, 1_000_000, blown * 4_000_000, 1.5) },
-                Truth::of(ITERATION, 30_000_000, 30_000_000, 1.5),
+                MockStrategy {
+                    reveals_remaining: true,
+                    ..MockStrategy::new(RELAXATION, 1_000_000, blowup * 4_000_000, 1.5)
+                },
+                MockStrategy::new(ITERATION, 30_000_000, 30_000_000, 1.5),
             ]
         };
-        let (took, best) = play(1_000, truths);
-        assert!(took < 0.55 * best, "{took:e} against {best:e}");
+        let (elapsed, best) = simulate(1_000, mocks);
+        assert!(elapsed < 0.55 * best, "{elapsed:e} against {best:e}");
     }
 
     #[test]
-    fn a_set_up_that_pays_is_made_and_one_that_does_not_is_not() {
-        let with_path = |set_up| {
+    fn setup_runs_only_if_it_pays_off() {
+        let with_factor_update = |setup| {
             move |_| {
-                let path = Truth { set_up, ..Truth::of(PATH, 100_000, 100_000, 1.0) };
-                vec![path, Truth::of(ITERATION, 2_000_000, 2_000_000, 1.0)]
+                let factor_update = MockStrategy {
+                    setup,
+                    ..MockStrategy::new(FACTOR_UPDATE, 100_000, 100_000, 1.0)
+                };
+                vec![factor_update, MockStrategy::new(ITERATION, 2_000_000, 2_000_000, 1.0)]
             }
         };
-        check(1_000, 1.3, with_path(40_000_000));
-        check(20, 1.3, with_path(1 << 40));
+        check(1_000, 1.3, with_factor_update(40_000_000));
+        check(20, 1.3, with_factor_update(1 << 40));
     }
 
     #[test]
-    fn a_set_up_that_shows_only_on_the_way_counts_for_what_it_takes() {
+    fn mid_run_setup_is_charged_to_the_run() {
         check(200, 1.3, |_| {
-            let path = Truth {
-                set_up: 2_000_000,
-                wears_out: true,
-                ..Truth::of(PATH, 200_000, 200_000, 1.5)
+            let factor_update = MockStrategy {
+                setup: 2_000_000,
+                goes_stale: true,
+                ..MockStrategy::new(FACTOR_UPDATE, 200_000, 200_000, 1.5)
             };
-            let iteration =
-                Truth { renewal: 10_000_000, ..Truth::of(ITERATION, 4_000_000, 4_000_000, 0.2) };
-            vec![path, iteration]
+            let iteration = MockStrategy {
+                rebuild: 10_000_000,
+                ..MockStrategy::new(ITERATION, 4_000_000, 4_000_000, 0.2)
+            };
+            vec![factor_update, iteration]
         });
     }
 
     #[test]
-    fn an_engine_that_has_become_better_is_found_again() {
-        check(4_000, 1.3, |change| {
-            let speed = if change < 500 { 20.0 } else { 1.0 };
+    fn improved_strategy_is_rediscovered() {
+        check(4_000, 1.3, |version| {
+            let speed = if version < 500 { 20.0 } else { 1.0 };
             vec![
-                Truth::of(RELAXATION, 1_000_000, 1_000_000, speed),
-                Truth::of(ITERATION, 1_500_000, 1_500_000, 1.5),
+                MockStrategy::new(RELAXATION, 1_000_000, 1_000_000, speed),
+                MockStrategy::new(ITERATION, 1_500_000, 1_500_000, 1.5),
             ]
         });
     }
 
     #[test]
-    fn an_engine_that_keeps_losing_is_tried_ever_less() {
-        let truths = |_| {
+    fn losing_strategy_is_retried_with_backoff() {
+        let mocks = |_| {
             vec![
-                Truth::of(EngineName::Relaxation, 10_000, 10_000, 1.0),
-                Truth::of(EngineName::Iteration, 10_000, 10_000, 2.2),
+                MockStrategy::new(Strategy::Relaxation, 10_000, 10_000, 1.0),
+                MockStrategy::new(Strategy::Iteration, 10_000, 10_000, 2.2),
             ]
         };
-        let (few, best_of_few) = play(300, truths);
-        let (many, best_of_many) = play(6_000, truths);
-        let (lost_first, lost_later) =
-            (few - best_of_few, (many - few) - (best_of_many - best_of_few));
+        let (few, best_few) = simulate(300, mocks);
+        let (many, best_many) = simulate(6_000, mocks);
+        let (lost_first, lost_later) = (few - best_few, (many - few) - (best_many - best_few));
         assert!(lost_first > 1e-6, "it is tried: {lost_first:e}");
         assert!(lost_later < 2.0 * lost_first, "{lost_later:e} against {lost_first:e}");
     }
 
     #[test]
-    fn without_offers_there_is_no_plan() {
-        assert_eq!(Governor::default().choose(&[]), None);
+    fn no_estimates_yield_no_plan() {
+        assert_eq!(Planner::default().choose(&[]), None);
     }
 }

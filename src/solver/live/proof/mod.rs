@@ -1,83 +1,83 @@
 //! What is proven of a live system: the witness that `A` is an H-matrix, followed under changes, the
 //! proof for relaxation that it founds, and the error bound that follows from it and the residual.
 
-mod held;
-pub(crate) mod witness;
+pub(crate) mod scaling_search;
+mod tracked_scaling;
 
 use crate::analysis::{Analysis, DominanceKind};
-use crate::bounds::{SearchLimits, Witness, WitnessFault};
-use crate::live::proof::witness::{
-    MENDING_PASSES_ALL, SEARCH_PASSES, Searched, WitnessTask, carry_over, mend,
+use crate::bounds::{ScalingVector, ScalingVectorError, SearchLimits};
+use crate::live::proof::scaling_search::{
+    SEARCH_PASSES, ScalingResult, ScalingTask, TOTAL_REPAIR_PASSES, repair, replay_changes,
 };
-use crate::live::relax::relaxation_proof::{Ground, RelaxationProof};
-use crate::live::system::since::Since;
+use crate::live::relax::relaxation_proof::{ProofBasis, RelaxationProof};
+use crate::live::system::change_log::ChangeLog;
 use crate::live::system::{EntryChange, LiveSystem};
 use crate::sparse::system::Rows;
-use crate::types::accuracy::{BoundKind, StatedBound};
+use crate::types::accuracy::{BoundKind, ErrorBound};
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::{Preparation, Work};
 
-use held::{Held, UP};
+use tracked_scaling::{ROUND_UP, TrackedScaling};
 
 /// A search that found nothing is not repeated before so many entries have changed; twice as many
 /// after each further one.
-const RETRY_MIN: u64 = 16;
+const MIN_RETRY_CHANGES: u64 = 16;
 
 /// Witnesses that may come home sunk, one after the other, and be mended at once.
-const SUNK_FREE: u32 = 3;
+const FREE_REPAIRS: u32 = 3;
 
 /// The witness under change, or why there is none.
 #[derive(Debug)]
-pub(crate) struct Proof {
-    held: Option<Held>,
+pub(crate) struct ProofState {
+    tracked: Option<TrackedScaling>,
     /// Why the last search found none.
-    fault: Option<WitnessFault>,
+    error: Option<ScalingVectorError>,
     /// Entries changed since, and how many are to be waited for.
-    changed: u64,
+    changed_entries: u64,
     retry_after: u64,
     limits: SearchLimits,
     /// The witness that has sunk could not be mended.
-    is_beyond_mending: bool,
+    is_unrepairable: bool,
     /// Witnesses that came home sunk since the last that held.
-    sunk_in_a_row: u32,
+    consecutive_violations: u32,
 }
 
-impl Proof {
+impl ProofState {
     /// With `v = 1` at once where the rows are strictly dominant. O(nnz) then.
-    pub fn of(analysis: &Analysis, rows: Rows, limits: SearchLimits) -> Self {
+    pub fn new(analysis: &Analysis, rows: Rows, limits: SearchLimits) -> Self {
         let is_strict = analysis.row_dominance.kind == DominanceKind::Strict;
-        let ones = is_strict.then(|| Witness::prove(rows, vec![1.0; rows.count()]).ok());
+        let ones = is_strict.then(|| ScalingVector::verify(rows, vec![1.0; rows.count()]).ok());
         Self {
-            held: ones.flatten().map(Held::of),
-            fault: None,
-            changed: 0,
+            tracked: ones.flatten().map(TrackedScaling::new),
+            error: None,
+            changed_entries: 0,
             retry_after: 0,
             limits,
-            is_beyond_mending: false,
-            sunk_in_a_row: 0,
+            is_unrepairable: false,
+            consecutive_violations: 0,
         }
     }
 
     pub fn entry_changed(&mut self, change: &EntryChange) {
-        self.changed += 1;
-        if let Some(held) = &mut self.held {
-            held.entry_changed(change);
+        self.changed_entries += 1;
+        if let Some(tracked) = &mut self.tracked {
+            tracked.entry_changed(change);
         }
     }
 
     /// Whether `A` is proven to be an H-matrix.
     pub fn holds(&self) -> bool {
-        self.held.as_ref().is_some_and(|held| held.witness().holds())
+        self.tracked.as_ref().is_some_and(|tracked| tracked.scaling().is_valid())
     }
 
     /// Whether a search may find what is missing.
-    pub fn is_worth_a_search(&self) -> bool {
-        !self.holds() && self.changed >= self.retry_after
+    pub fn should_search(&self) -> bool {
+        !self.holds() && self.changed_entries >= self.retry_after
     }
 
     /// Whether another search may find what the last one did not.
     pub fn has_changed_since_search(&self) -> bool {
-        self.changed > 0
+        self.changed_entries > 0
     }
 
     /// Foreseen for a search: some sweeps.
@@ -87,114 +87,122 @@ impl Proof {
     }
 
     /// Why nothing is proven.
-    pub fn evidence(&self) -> String {
-        match (&self.held, &self.fault) {
-            (_, Some(fault)) => fault.to_string(),
-            (Some(held), None) => {
-                format!("{} rows have lost what their witness needs", held.witness().sunk_rows())
+    pub fn failure_reason(&self) -> String {
+        match (&self.tracked, &self.error) {
+            (_, Some(error)) => error.to_string(),
+            (Some(tracked), None) => {
+                format!(
+                    "{} rows have lost what their witness needs",
+                    tracked.scaling().violated_rows()
+                )
             }
             (None, None) => "no witness has been looked for".to_owned(),
         }
     }
 
     /// The most that a search on the spot can take.
-    pub fn search_work_max(&self, nonzeros: u64) -> Work {
-        let nonzeros = match self.can_be_mended() {
-            true => MENDING_PASSES_ALL * nonzeros,
-            false => self.limits.entries_max,
+    pub fn max_search_work(&self, nonzeros: u64) -> Work {
+        let nonzeros = match self.is_repairable() {
+            true => TOTAL_REPAIR_PASSES * nonzeros,
+            false => self.limits.max_entries,
         };
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
-    fn can_be_mended(&self) -> bool {
-        !self.is_beyond_mending && self.held.as_ref().is_some_and(|held| !held.witness().holds())
+    fn is_repairable(&self) -> bool {
+        !self.is_unrepairable
+            && self.tracked.as_ref().is_some_and(|tracked| !tracked.scaling().is_valid())
     }
 
     /// Searches a witness on the spot: mends the one that has sunk; where that fails, the next call looks
     /// for another.
-    pub fn search(&mut self, live: &mut LiveSystem, unwanted: &CancelToken) -> Preparation {
-        live.merge();
-        let rows = live.matrix().stored_rows();
-        if self.can_be_mended()
-            && let Some(held) = &self.held
+    pub fn search(&mut self, system: &mut LiveSystem, cancel: &CancelToken) -> Preparation {
+        system.merge();
+        let rows = system.matrix().stored_rows();
+        if self.is_repairable()
+            && let Some(tracked) = &self.tracked
         {
-            let (mended, work) = mend(held.witness(), rows);
-            let (found, description) = match mended {
-                Some((witness, description)) => (Some(witness), description),
+            let (repaired, work) = repair(tracked.scaling(), rows);
+            let (found, description) = match repaired {
+                Some((scaling, description)) => (Some(scaling), description),
                 None => (None, "the witness could not be mended".to_owned()),
             };
-            self.is_beyond_mending = found.is_none();
-            found.into_iter().for_each(|witness| self.hold(witness));
+            self.is_unrepairable = found.is_none();
+            found.into_iter().for_each(|scaling| self.set_scaling(scaling));
             return Preparation { description, work };
         }
-        let searched = WitnessTask { sunk: None, limits: self.limits }.run(rows, unwanted);
-        self.take_over(searched, &Since::default(), live)
+        let search = ScalingTask { violated: None, limits: self.limits }.run(rows, cancel);
+        self.install(search, &ChangeLog::default(), system)
     }
 
     /// Whether a search on a snapshot fits into the memory beside it.
-    pub fn can_detach(&self, live: &LiveSystem, snapshot_bytes: u64) -> bool {
-        let (order, nonzeros) = (live.order() as u64, live.matrix().nonzeros() as u64);
-        let search_bytes = WitnessTask::peak_bytes(order, nonzeros);
+    pub fn can_detach(&self, system: &LiveSystem, snapshot_bytes: u64) -> bool {
+        let (order, nonzeros) = (system.order() as u64, system.matrix().nonzeros() as u64);
+        let search_bytes = ScalingTask::peak_bytes(order, nonzeros);
         search_bytes.saturating_add(snapshot_bytes) <= self.limits.max_memory_bytes
     }
 
     /// A search to be made on a snapshot.
-    pub fn detach(&self) -> WitnessTask {
-        let held = self.held.as_ref().filter(|_| self.can_be_mended());
-        WitnessTask { sunk: held.map(|held| held.witness().clone()), limits: self.limits }
+    pub fn detach(&self) -> ScalingTask {
+        let tracked = self.tracked.as_ref().filter(|_| self.is_repairable());
+        ScalingTask {
+            violated: tracked.map(|tracked| tracked.scaling().clone()),
+            limits: self.limits,
+        }
     }
 
     /// A witness came home with rows that had sunk. Once or twice it is mended at once; then ever more
     /// changes are waited for, at most as many as `A` has entries: a storm that outruns every search pays
     /// for it no more than some dozens of entries a change.
-    fn came_home_sunk(&mut self, nonzeros: usize) {
-        self.sunk_in_a_row = (self.sunk_in_a_row + 1).min(40);
-        if let Some(doublings) = self.sunk_in_a_row.checked_sub(SUNK_FREE) {
-            self.changed = 0;
-            self.retry_after = (RETRY_MIN << doublings).min(nonzeros as u64);
+    fn record_violation(&mut self, nonzeros: usize) {
+        self.consecutive_violations = (self.consecutive_violations + 1).min(40);
+        if let Some(doublings) = self.consecutive_violations.checked_sub(FREE_REPAIRS) {
+            self.changed_entries = 0;
+            self.retry_after = (MIN_RETRY_CHANGES << doublings).min(nonzeros as u64);
         }
     }
 
     /// Another search has to wait for more changes than the last one.
-    pub fn put_off(&mut self) {
-        let changed = std::mem::take(&mut self.changed);
-        self.retry_after = self.retry_after.max(changed).saturating_mul(2).max(RETRY_MIN);
+    pub fn back_off(&mut self) {
+        let changed_entries = std::mem::take(&mut self.changed_entries);
+        self.retry_after =
+            self.retry_after.max(changed_entries).saturating_mul(2).max(MIN_RETRY_CHANGES);
     }
 
-    fn hold(&mut self, witness: Witness) {
-        let holds = witness.holds();
-        self.held = Some(Held::of(witness));
-        self.is_beyond_mending = false;
-        self.fault = None;
+    fn set_scaling(&mut self, scaling: ScalingVector) {
+        let holds = scaling.is_valid();
+        self.tracked = Some(TrackedScaling::new(scaling));
+        self.is_unrepairable = false;
+        self.error = None;
         if holds {
-            (self.changed, self.retry_after) = (0, 0);
-            self.sunk_in_a_row = 0;
+            (self.changed_entries, self.retry_after) = (0, 0);
+            self.consecutive_violations = 0;
         }
     }
 
     /// Takes over what a search has found: what has changed since is worked into it.
-    pub fn take_over(
+    pub fn install(
         &mut self,
-        searched: Searched,
-        since: &Since,
-        live: &mut LiveSystem,
+        search: ScalingResult,
+        change_log: &ChangeLog,
+        system: &mut LiveSystem,
     ) -> Preparation {
-        let Searched { found, mut description, mut work } = searched;
-        match found.and_then(|witness| carry_over(witness, since, live)) {
-            Ok((witness, carrying)) => {
-                work += carrying;
-                let sunk = witness.sunk_rows();
-                self.hold(witness);
-                if sunk > 0 {
-                    self.came_home_sunk(live.matrix().nonzeros());
-                    description += &format!("; {sunk} rows have sunk meanwhile");
+        let ScalingResult { found, mut description, mut work } = search;
+        match found.and_then(|scaling| replay_changes(scaling, change_log, system)) {
+            Ok((scaling, replay_work)) => {
+                work += replay_work;
+                let violated_rows = scaling.violated_rows();
+                self.set_scaling(scaling);
+                if violated_rows > 0 {
+                    self.record_violation(system.matrix().nonzeros());
+                    description += &format!("; {violated_rows} rows have sunk meanwhile");
                 }
             }
-            Err(fault) => {
-                self.put_off();
-                description = format!("no witness: {fault}");
+            Err(error) => {
+                self.back_off();
+                description = format!("no witness: {error}");
                 // A witness that has sunk stays: its rows may rise again.
-                self.fault = Some(fault);
+                self.error = Some(error);
             }
         }
         Preparation { description, work }
@@ -202,55 +210,60 @@ impl Proof {
 
     /// Allows relaxation of `A` as it is now. O(1), O(n) after a row sank and rose again.
     pub fn relaxation_proof(&mut self, version: u64) -> Option<RelaxationProof> {
-        let held = self.held.as_mut().filter(|held| held.witness().holds())?;
-        RelaxationProof::new(Ground::HMatrix { margin: held.margin() }, version).ok()
+        let tracked = self.tracked.as_mut().filter(|tracked| tracked.scaling().is_valid())?;
+        RelaxationProof::new(ProofBasis::HMatrix { margin: tracked.margin() }, version).ok()
     }
 
     /// Bounds `‖x* − x‖∞`. O(n), and a product the first time after `x` has moved; one more where rounding may
-    /// make up much of the bound. `row_max` is at least every `|rᵢ|` as kept; large systems are bounded by it
+    /// make up much of the bound. `max_residual` is at least every `|rᵢ|` as kept; large systems are bounded by it
     /// alone.
-    pub fn overall(&mut self, live: &mut LiveSystem, row_max: f64) -> StatedBound {
-        match (self.quotient(live, row_max), self.witness()) {
-            (Some(quotient), Some(witness)) => {
-                Self::stated(quotient * witness.v_max() * UP, live.x_max())
+    pub fn error_bound(&mut self, system: &mut LiveSystem, max_residual: f64) -> ErrorBound {
+        match (self.quotient(system, max_residual), self.scaling()) {
+            (Some(quotient), Some(scaling)) => {
+                Self::proven_bound(quotient * scaling.v_max() * ROUND_UP, system.x_max())
             }
-            _ => StatedBound::NONE,
+            _ => ErrorBound::NONE,
         }
     }
 
     /// Bounds `|x* − x|` of one row.
-    pub fn of_row(&mut self, live: &mut LiveSystem, row: usize, row_max: f64) -> StatedBound {
-        match self.quotient(live, row_max) {
-            Some(quotient) => Self::stated(self.error_of(quotient, row), live.x(row)),
-            None => StatedBound::NONE,
+    pub fn row_error_bound(
+        &mut self,
+        system: &mut LiveSystem,
+        row: usize,
+        max_residual: f64,
+    ) -> ErrorBound {
+        match self.quotient(system, max_residual) {
+            Some(quotient) => Self::proven_bound(self.row_error(quotient, row), system.x(row)),
+            None => ErrorBound::NONE,
         }
     }
 
     /// Bounds `|x* − x|` of one row by the [quotient](Self::quotient) that bounds them all.
-    pub fn error_of(&self, quotient: f64, row: usize) -> f64 {
-        quotient * self.witness().map_or(f64::INFINITY, |witness| witness.v()[row]) * UP
+    pub fn row_error(&self, quotient: f64, row: usize) -> f64 {
+        quotient * self.scaling().map_or(f64::INFINITY, |scaling| scaling.v()[row]) * ROUND_UP
     }
 
-    fn stated(absolute: f64, size: f64) -> StatedBound {
+    fn proven_bound(absolute: f64, size: f64) -> ErrorBound {
         match absolute.is_finite() {
-            true => StatedBound::stated(BoundKind::Proven, absolute, size),
-            false => StatedBound::NONE,
+            true => ErrorBound::new(BoundKind::Proven, absolute, size),
+            false => ErrorBound::NONE,
         }
     }
 
     /// At least `maxᵢ |b − A x|ᵢ / wᵢ`; none without a witness that holds, or where it is not finite.
-    pub fn quotient(&mut self, live: &mut LiveSystem, row_max: f64) -> Option<f64> {
-        let held = self.held.as_mut().filter(|held| held.witness().holds())?;
-        Some(held.quotient(live, row_max)).filter(|quotient| quotient.is_finite())
+    pub fn quotient(&mut self, system: &mut LiveSystem, max_residual: f64) -> Option<f64> {
+        let tracked = self.tracked.as_mut().filter(|tracked| tracked.scaling().is_valid())?;
+        Some(tracked.quotient(system, max_residual)).filter(|quotient| quotient.is_finite())
     }
 
     /// The witness, where it holds.
-    pub fn witness(&self) -> Option<&Witness> {
-        self.held.as_ref().map(|held| held.witness()).filter(|witness| witness.holds())
+    pub fn scaling(&self) -> Option<&ScalingVector> {
+        self.tracked.as_ref().map(|tracked| tracked.scaling()).filter(|scaling| scaling.is_valid())
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        self.held.as_ref().map_or(0, |held| held.witness().memory_bytes())
+        self.tracked.as_ref().map_or(0, |tracked| tracked.scaling().memory_bytes())
     }
 }
 
@@ -261,30 +274,28 @@ mod tests {
     use crate::types::update::{Change, Update};
 
     #[test]
-    fn a_row_that_sinks_is_mended_and_the_licence_comes_back() {
+    fn repairing_violated_row_restores_proof() {
         let system = gallery::diagonally_dominant(2_000, 10_000, 3).unwrap();
-        let analysis = Analysis::of(&system);
-        let mut proof = Proof::of(&analysis, system.rows(), SearchLimits::default());
+        let analysis = Analysis::new(&system);
+        let mut proof = ProofState::new(&analysis, system.rows(), SearchLimits::default());
         let threshold = 1e-8;
         let mut live = LiveSystem::new(system, &[0.0; 2_000], threshold, 20_000).unwrap();
         assert!(proof.relaxation_proof(live.matrix().version()).is_some());
         let row = (0..2_000).find(|&row| live.matrix().row(row).count() > 3).unwrap();
-        let beside: f64 = live.matrix().row(row).map(|(_, value)| value.abs()).sum::<f64>()
+        let off_diagonal: f64 = live.matrix().row(row).map(|(_, value)| value.abs()).sum::<f64>()
             - live.matrix().value(row, row).abs();
-        let mut delta = Update::default();
-        delta.edit_entry(row, row, Change::Set(0.9 * beside), None);
-        let applied = live.apply(&delta).unwrap();
+        let mut update = Update::default();
+        update.edit_entry(row, row, Change::Set(0.9 * off_diagonal), None);
+        let applied = live.apply(&update).unwrap();
         proof.entry_changed(&applied.entries[0]);
-        assert!(
-            proof.relaxation_proof(live.matrix().version()).is_none() && proof.is_worth_a_search()
-        );
-        let done = proof.search(&mut live, &CancelToken::new());
-        assert!(done.description.contains("mended"), "{}", done.description);
+        assert!(proof.relaxation_proof(live.matrix().version()).is_none() && proof.should_search());
+        let result = proof.search(&mut live, &CancelToken::new());
+        assert!(result.description.contains("mended"), "{}", result.description);
         let relaxation_proof =
             proof.relaxation_proof(live.matrix().version()).expect("still an H-matrix");
-        let Ground::HMatrix { margin } = relaxation_proof.ground() else { panic!("no witness") };
+        let ProofBasis::HMatrix { margin } = relaxation_proof.basis() else { panic!("no witness") };
         assert!(margin > 0.0);
-        let stated = proof.overall(&mut live, f64::INFINITY);
-        assert!(stated.absolute.is_finite() && stated.absolute > 0.0);
+        let proven_bound = proof.error_bound(&mut live, f64::INFINITY);
+        assert!(proven_bound.absolute.is_finite() && proven_bound.absolute > 0.0);
     }
 }

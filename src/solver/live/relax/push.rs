@@ -3,30 +3,30 @@
 //! relaxation proof's word.
 
 #[cfg(test)]
-use crate::live::relax::relaxation_proof::{RelaxationProof, RelaxationRefusal};
+use crate::live::relax::relaxation_proof::{RelaxationError, RelaxationProof};
 use crate::live::report::RelaxationEnd;
 use crate::live::system::LiveSystem;
 use crate::live::system::active::ActiveRows;
-use crate::live::system::interrupted::{Interrupted, Run};
 use crate::live::system::matrix::ColumnEntry;
 use crate::live::system::node::{Node, Threshold};
 use crate::live::system::overlay::Overlay;
+use crate::live::system::resume_point::{PushCursor, ResumePoint};
 use crate::sparse::kernel;
 
 /// A residual that has grown by this much over all there was to push is not converging, whatever the
 /// relaxation proof says: the weighted sum of an H-matrix never grows, and its weights do not differ by so much.
-const GROWTH_MAX: f64 = 1_048_576.0;
+const MAX_GROWTH: f64 = 1_048_576.0;
 
 /// Rows that are looked at ahead, so that what they need is on its way when their turn comes.
-const WINDOW: usize = 16;
+const PREFETCH_WINDOW: usize = 16;
 
 /// Below this many entries everything stays in the second-level cache and looking ahead costs more than
 /// it brings.
-const AHEAD_ENTRIES_MIN: usize = 1 << 17;
+const MIN_PREFETCH_ENTRIES: usize = 1 << 17;
 
 /// What was done, and why it ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Relaxed {
+pub struct RelaxationReport {
     /// Rows relaxed.
     pub steps: u64,
     /// Stored entries of `A` touched; never more than were allowed.
@@ -39,7 +39,7 @@ pub struct Relaxed {
 pub(crate) enum PushEnd {
     Ended(RelaxationEnd),
     /// So many rows were relaxed in one round that ordered sweeps are cheaper.
-    Crowded,
+    Dense,
 }
 
 impl LiveSystem {
@@ -53,7 +53,7 @@ impl LiveSystem {
     ///
     /// One step costs the entries of column i. The step taken is the difference of `xᵢ` after and
     /// before, so that rounding of `x` is in `r`. Near the rounding limit steps can go on for long:
-    /// `entries_max` is what bounds them.
+    /// `max_entries` is what bounds them.
     ///
     /// Source: Andersen, Chung and Lang 2006 (the threshold rule); Southwell 1946 (relaxation).
     ///
@@ -62,71 +62,80 @@ impl LiveSystem {
     #[cfg(test)]
     pub fn push(
         &mut self,
-        relaxation_proof: &RelaxationProof,
-        entries_max: u64,
-    ) -> Result<Relaxed, RelaxationRefusal> {
-        relaxation_proof.check(self.matrix.version())?;
-        let (steps, entries, end) = self.push_until(entries_max, usize::MAX);
+        proof: &RelaxationProof,
+        max_entries: u64,
+    ) -> Result<RelaxationReport, RelaxationError> {
+        proof.check(self.matrix.version())?;
+        let (steps, entries, end) = self.push_until(max_entries, usize::MAX);
         match end {
-            PushEnd::Ended(end) => Ok(Relaxed { steps, entries, end }),
-            PushEnd::Crowded => unreachable!("no round has more rows than there are"),
+            PushEnd::Ended(end) => Ok(RelaxationReport { steps, entries, end }),
+            PushEnd::Dense => unreachable!("no round has more rows than there are"),
         }
     }
 
     /// Pushes until the end, or until one round has relaxed `crowd` rows; returns steps, entries and why.
-    pub(crate) fn push_until(&mut self, entries_max: u64, crowd: usize) -> (u64, u64, PushEnd) {
-        let begun = match self.interrupted.take() {
-            Some(Interrupted::Push(run)) => run,
-            Some(Interrupted::Sweeps) | None => Run::of(self.ceiling()),
+    pub(crate) fn push_until(
+        &mut self,
+        max_entries: u64,
+        dense_rows: usize,
+    ) -> (u64, u64, PushEnd) {
+        let cursor = match self.resume_point.take() {
+            Some(ResumePoint::Push(run)) => run,
+            Some(ResumePoint::Sweeps) | None => PushCursor::new(self.divergence_limit()),
         };
-        let Run { row, served, ceiling, largest_before } = begun;
-        let is_large = self.matrix.column_entries().len() >= AHEAD_ENTRIES_MIN;
+        let PushCursor { row, relaxed_rows, divergence_limit, residual_bound } = cursor;
+        let is_large = self.matrix.column_entries().len() >= MIN_PREFETCH_ENTRIES;
         let mut push = Push {
             nodes: &mut self.nodes,
             columns: self.matrix.column_entries(),
             overlay: self.matrix.overlay(),
             active: &mut self.active,
             threshold: self.threshold,
-            ceiling,
+            divergence_limit,
             largest: 0,
             rounds: 0,
             steps: 0,
             entries: 0,
-            entries_max,
-            resume: row,
-            served,
+            max_entries,
+            resume_row: row,
+            relaxed_rows,
             stuck: 0,
         };
-        let ended = match is_large {
-            true => push.rounds_ahead(crowd),
-            false => push.rounds(crowd),
+        let result = match is_large {
+            true => push.run_rounds_prefetched(dense_rows),
+            false => push.run_rounds(dense_rows),
         };
-        let Push { rounds, steps, entries, stuck, largest, resume, served, .. } = push;
+        let Push { rounds, steps, entries, stuck, largest, resume_row, relaxed_rows, .. } = push;
         // The upper half rounds down by less than 2⁻²⁰.
         let largest = f64::from_bits((u64::from(largest) + 1) << 32);
-        self.largest = self.largest.max(largest);
-        let size = largest_before + (2 * self.max_row_entries + 1) as f64 * self.growth * largest;
-        self.drift += self.drift_of_push(rounds.min(steps), size);
-        if ended == Err(PushEnd::Ended(RelaxationEnd::OverBudget)) {
-            let run = Run { row: resume, served, ceiling, largest_before: size };
-            self.interrupted = Some(Interrupted::Push(run));
+        self.peak_magnitude = self.peak_magnitude.max(largest);
+        let size = residual_bound + (2 * self.max_row_entries + 1) as f64 * self.growth * largest;
+        self.drift += self.push_drift(rounds.min(steps), size);
+        if result == Err(PushEnd::Ended(RelaxationEnd::OverBudget)) {
+            let run = PushCursor {
+                row: resume_row,
+                relaxed_rows,
+                divergence_limit,
+                residual_bound: size,
+            };
+            self.resume_point = Some(ResumePoint::Push(run));
         }
-        let end = match ended {
+        let end = match result {
             Err(end) => {
                 if stuck > 0 {
                     // The next call must not take them for settled.
-                    self.mark_all();
+                    self.rebuild_active();
                 }
                 end
             }
-            Ok(()) if stuck > 0 => PushEnd::Ended(self.end_of_stuck_rows()),
-            Ok(()) => PushEnd::Ended(self.settled()),
+            Ok(()) if stuck > 0 => PushEnd::Ended(self.stuck_end()),
+            Ok(()) => PushEnd::Ended(self.settled_end()),
         };
         (steps, entries, end)
     }
 
     /// Above this a residual is out of hand.
-    pub(crate) fn ceiling(&self) -> f64 {
+    pub(crate) fn divergence_limit(&self) -> f64 {
         let mut sum = self.threshold_sum();
         let mut from = 0;
         while let Some(row) = self.active.next_from(from) {
@@ -135,7 +144,7 @@ impl LiveSystem {
             sum += if size.is_finite() { size } else { 0.0 };
             from = row + 1;
         }
-        GROWTH_MAX * sum
+        MAX_GROWTH * sum
     }
 
     /// What rounding can have done to the residual of a row in `rounds` rounds of push: each takes at
@@ -144,32 +153,37 @@ impl LiveSystem {
     /// `size` is at least any residual on the way: the largest there was before, and what the steps of
     /// two rounds add to it, as a row that is passed over meets two rounds of steps at most before it is
     /// relaxed itself.
-    fn drift_of_push(&self, rounds: u64, size: f64) -> f64 {
+    fn push_drift(&self, rounds: u64, size: f64) -> f64 {
         let steps = rounds as f64 * self.max_row_entries as f64;
         2.0 * f64::EPSILON * steps * size
     }
 
     /// The end when no row is left.
-    pub(crate) fn settled(&self) -> RelaxationEnd {
-        match self.is_doubtful() {
-            true => RelaxationEnd::Doubtful,
+    pub(crate) fn settled_end(&self) -> RelaxationEnd {
+        match self.needs_measurement() {
+            true => RelaxationEnd::NeedsMeasurement,
             false => RelaxationEnd::Settled,
         }
     }
 
     /// Rows that could not be moved were taken out of the set to get on; they belong into it.
-    fn end_of_stuck_rows(&mut self) -> RelaxationEnd {
-        self.mark_all();
+    fn stuck_end(&mut self) -> RelaxationEnd {
+        self.rebuild_active();
         match self.active_rows() {
-            0 => self.settled(),
+            0 => self.settled_end(),
             rows => RelaxationEnd::RoundingLimit { rows },
         }
     }
 }
 
-impl Run {
-    fn of(ceiling: f64) -> Self {
-        Self { row: 0, served: 0, ceiling, largest_before: ceiling / GROWTH_MAX }
+impl PushCursor {
+    fn new(divergence_limit: f64) -> Self {
+        Self {
+            row: 0,
+            relaxed_rows: 0,
+            divergence_limit,
+            residual_bound: divergence_limit / MAX_GROWTH,
+        }
     }
 }
 
@@ -180,34 +194,34 @@ struct Push<'a> {
     overlay: &'a Overlay,
     active: &'a mut ActiveRows,
     threshold: Threshold,
-    ceiling: f64,
+    divergence_limit: f64,
     /// The largest magnitude relaxed.
     largest: u32,
     rounds: u64,
     steps: u64,
     entries: u64,
-    entries_max: u64,
+    max_entries: u64,
     /// The row that the first round begins with, then that for which the budget did not suffice.
-    resume: usize,
+    resume_row: usize,
     /// Rows relaxed in the round under way.
-    served: usize,
+    relaxed_rows: usize,
     /// Steps that would have been lost in the rounding of `x`.
     stuck: u64,
 }
 
 impl Push<'_> {
     /// Rounds over a system that is near.
-    fn rounds(&mut self, crowd: usize) -> Result<(), PushEnd> {
+    fn run_rounds(&mut self, dense_rows: usize) -> Result<(), PushEnd> {
         while !self.active.is_empty() {
             self.rounds += 1;
-            let mut from = std::mem::take(&mut self.resume);
+            let mut from = std::mem::take(&mut self.resume_row);
             while let Some(row) = self.active.next_from(from) {
                 self.relax(row)?;
                 from = row + 1;
-                self.served += 1;
+                self.relaxed_rows += 1;
             }
-            if std::mem::take(&mut self.served) >= crowd {
-                return Err(PushEnd::Crowded);
+            if std::mem::take(&mut self.relaxed_rows) >= dense_rows {
+                return Err(PushEnd::Dense);
             }
         }
         Ok(())
@@ -215,14 +229,14 @@ impl Push<'_> {
 
     /// Rounds over a system that is far: rows are taken from the set some at a time, and what they need
     /// is asked for in stages before the first of them is relaxed.
-    fn rounds_ahead(&mut self, crowd: usize) -> Result<(), PushEnd> {
-        let mut window = [0_u32; WINDOW];
+    fn run_rounds_prefetched(&mut self, dense_rows: usize) -> Result<(), PushEnd> {
+        let mut window = [0_u32; PREFETCH_WINDOW];
         while !self.active.is_empty() {
             self.rounds += 1;
-            let mut from = std::mem::take(&mut self.resume);
+            let mut from = std::mem::take(&mut self.resume_row);
             loop {
                 let mut taken = 0;
-                while taken < WINDOW {
+                while taken < PREFETCH_WINDOW {
                     let Some(row) = self.active.next_from(from) else { break };
                     kernel::prefetch(self.nodes, row);
                     window[taken] = row as u32;
@@ -232,14 +246,14 @@ impl Push<'_> {
                 if taken == 0 {
                     break;
                 }
-                self.look_ahead(&window[..taken]);
+                self.prefetch_columns(&window[..taken]);
                 for &row in &window[..taken] {
                     self.relax(row as usize)?;
-                    self.served += 1;
+                    self.relaxed_rows += 1;
                 }
             }
-            if std::mem::take(&mut self.served) >= crowd {
-                return Err(PushEnd::Crowded);
+            if std::mem::take(&mut self.relaxed_rows) >= dense_rows {
+                return Err(PushEnd::Dense);
             }
         }
         Ok(())
@@ -247,8 +261,8 @@ impl Push<'_> {
 
     /// Asks for the columns of rows, and then for what their first entries point to.
     #[inline(always)]
-    fn look_ahead(&self, rows: &[u32]) {
-        const LOOKED_AT: usize = 8;
+    fn prefetch_columns(&self, rows: &[u32]) {
+        const PREFETCH_ENTRIES: usize = 8;
         for &row in rows {
             let column = self.nodes[row as usize].column();
             kernel::prefetch(self.columns, column.start);
@@ -256,7 +270,7 @@ impl Push<'_> {
         }
         for &row in rows {
             let column = self.nodes[row as usize].column();
-            let end = column.end.min(column.start + LOOKED_AT);
+            let end = column.end.min(column.start + PREFETCH_ENTRIES);
             for entry in &self.columns[column.start..end] {
                 kernel::prefetch(self.nodes, entry.row as usize);
             }
@@ -274,19 +288,19 @@ impl Push<'_> {
         let update = node.r * node.inverse_diagonal();
         let before = node.x;
         let after = before + update;
-        let is_lost = update.abs() <= f64::EPSILON * before.abs();
-        let is_out_of_hand = !(node.r.abs() <= self.ceiling && after.abs() <= f64::MAX);
-        if is_lost | is_out_of_hand {
-            return self.cannot_move(row);
+        let is_rounded_away = update.abs() <= f64::EPSILON * before.abs();
+        let is_diverging = !(node.r.abs() <= self.divergence_limit && after.abs() <= f64::MAX);
+        if is_rounded_away | is_diverging {
+            return self.handle_stuck_row(row);
         }
         let column = node.column();
         let is_overlaid = node.is_overlaid();
         let mut entries = column.len() as u64;
         if is_overlaid {
-            entries += self.overlaid(row);
+            entries += self.overlay_len(row);
         }
-        if entries > self.entries_max - self.entries {
-            self.resume = row;
+        if entries > self.max_entries - self.entries {
+            self.resume_row = row;
             return Err(PushEnd::Ended(RelaxationEnd::OverBudget));
         }
         let node = &mut self.nodes[row];
@@ -299,37 +313,41 @@ impl Push<'_> {
         for entry in &self.columns[column] {
             let (row, value) = (entry.row, entry.value);
             // SAFETY: rows of a column are below n, the length of `nodes` and the size of `active`.
-            unsafe { lower(self.nodes, self.active, threshold, row, value * step) };
+            unsafe { subtract_residual(self.nodes, self.active, threshold, row, value * step) };
         }
         if is_overlaid {
-            self.lower_overlaid(row, step);
+            self.subtract_overlay(row, step);
         }
         Ok(())
     }
 
     /// Entries of a column that wait in the overlay. Kept out of the loop over columns without any.
     #[inline(never)]
-    fn overlaid(&self, col: usize) -> u64 {
+    fn overlay_len(&self, col: usize) -> u64 {
         self.overlay.column(col).count() as u64
     }
 
     /// What a step does by way of them.
     #[inline(never)]
-    fn lower_overlaid(&mut self, col: usize, step: f64) {
+    fn subtract_overlay(&mut self, col: usize, step: f64) {
         for entry in self.overlay.column(col) {
-            let by = entry.value * step;
+            let amount = entry.value * step;
             // SAFETY: entries are checked before they are held: rows are below n.
-            unsafe { lower(self.nodes, self.active, self.threshold, entry.row, by) };
+            unsafe {
+                subtract_residual(self.nodes, self.active, self.threshold, entry.row, amount)
+            };
         }
     }
 
     #[cold]
-    fn cannot_move(&mut self, row: usize) -> Result<(), PushEnd> {
+    fn handle_stuck_row(&mut self, row: usize) -> Result<(), PushEnd> {
         let node = &self.nodes[row];
         let residual = node.r;
         let end = match () {
             () if !residual.is_finite() => RelaxationEnd::NotFinite { row },
-            () if residual.abs() > self.ceiling => RelaxationEnd::Diverging { row, residual },
+            () if residual.abs() > self.divergence_limit => {
+                RelaxationEnd::Diverging { row, residual }
+            }
             () if !node.has_diagonal() => RelaxationEnd::ZeroDiagonal { row },
             () if !(node.x + residual * node.inverse_diagonal()).is_finite() => {
                 RelaxationEnd::NotFinite { row }
@@ -349,17 +367,17 @@ impl Push<'_> {
 /// # Safety
 /// `row` is below the length of `nodes`, which is the size of `active`.
 #[inline(always)]
-unsafe fn lower(
+unsafe fn subtract_residual(
     nodes: &mut [Node],
     active: &mut ActiveRows,
     threshold: Threshold,
     row: u32,
-    by: f64,
+    amount: f64,
 ) {
     // SAFETY: the caller's promise; what a node says of its activity is 0 or 1.
     unsafe {
         let node = nodes.get_unchecked_mut(row as usize);
-        node.r -= by;
+        node.r -= amount;
         active.mark(row, node.is_active(threshold));
     }
 }
@@ -368,22 +386,22 @@ unsafe fn lower(
 mod tests {
     use super::*;
     use crate::gallery;
-    use crate::live::relax::relaxation_proof::Ground;
+    use crate::live::relax::relaxation_proof::ProofBasis;
     use crate::sparse::system::{LinearSystem, MatrixArrays};
 
     /// Entries touched until settled, by calls of so many at most.
-    fn pushed(entries_max: u64) -> u64 {
+    fn entries_to_settle(max_entries: u64) -> u64 {
         const SIDE: usize = 60;
         let system = gallery::poisson_2d(SIDE, 1).unwrap();
         let x = vec![0.0; SIDE * SIDE];
         let mut live = LiveSystem::new(system, &x, 1e-2, 1 << 20).unwrap();
-        let relaxation_proof = RelaxationProof::new(Ground::HMatrix { margin: 1e-6 }, 0).unwrap();
+        let proof = RelaxationProof::new(ProofBasis::HMatrix { margin: 1e-6 }, 0).unwrap();
         let mut entries = 0;
         loop {
-            let done = live.push(&relaxation_proof, entries_max).unwrap();
-            entries += done.entries;
-            match done.end {
-                RelaxationEnd::OverBudget => assert!(done.entries > 0),
+            let result = live.push(&proof, max_entries).unwrap();
+            entries += result.entries;
+            match result.end {
+                RelaxationEnd::OverBudget => assert!(result.entries > 0),
                 end => {
                     assert_eq!(end, RelaxationEnd::Settled);
                     return entries;
@@ -393,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_cannot_be_moved_is_not_taken_for_settled_by_the_next_call() {
+    fn stuck_row_stays_unsettled_across_calls() {
         const ORDER: usize = 10;
         let mut values = vec![0.0; ORDER * ORDER];
         (0..ORDER).for_each(|row| values[row * (ORDER + 1)] = 1.0);
@@ -404,16 +422,16 @@ mod tests {
         let system = LinearSystem::assemble(ORDER, ORDER, arrays, b.to_vec()).unwrap();
         let mut live = LiveSystem::new(system, &x, 1e-3, 100).unwrap();
         assert_eq!(live.residual(0), 2.0);
-        let relaxation_proof = RelaxationProof::new(Ground::HMatrix { margin: 0.1 }, 0).unwrap();
-        let ends = (0..2 * ORDER).map(|_| live.push(&relaxation_proof, 2).unwrap().end);
+        let proof = RelaxationProof::new(ProofBasis::HMatrix { margin: 0.1 }, 0).unwrap();
+        let ends = (0..2 * ORDER).map(|_| live.push(&proof, 2).unwrap().end);
         let end = ends.into_iter().find(|end| *end != RelaxationEnd::OverBudget);
         assert_eq!(end, Some(RelaxationEnd::RoundingLimit { rows: 1 }));
     }
 
     #[test]
-    fn many_short_pushes_do_no_more_than_one_long() {
-        let long = pushed(u64::MAX);
-        let short = pushed(1_000);
+    fn resumed_pushes_cost_about_as_much_as_one_long_push() {
+        let long = entries_to_settle(u64::MAX);
+        let short = entries_to_settle(1_000);
         assert!(short <= long + long / 10, "{short} entries in short pushes, {long} in one");
     }
 }

@@ -3,7 +3,7 @@
 
 /// Why relaxation converges.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Ground {
+pub enum ProofBasis {
     /// `v > 0` with `⟨A⟩ v > 0`: `Σ wᵢ |rᵢ|` falls with every push, for `w > 0` with `wᵀ ⟨A⟩ > 0`.
     HMatrix {
         /// `min (⟨A⟩ v)ᵢ / vᵢ`, which the witness still has to lose.
@@ -20,20 +20,20 @@ pub enum Ground {
 /// version before need not be true any more, and whoever keeps the ground issues the next one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RelaxationProof {
-    ground: Ground,
+    basis: ProofBasis,
     version: u64,
 }
 
 /// Why nothing was relaxed.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
-pub enum RelaxationRefusal {
+pub enum RelaxationError {
     #[error("the witness has no margin: min (<A>v)_i / v_i is {margin}, it must be above 0")]
     NoMargin { margin: f64 },
     /// `A` has changed since the relaxation proof was issued, and nobody has said that it still holds.
     #[error(
-        "the relaxation_proof is for version {licensed} of the matrix, which is at version {held}"
+        "the relaxation_proof is for version {proven} of the matrix, which is at version {current}"
     )]
-    Stale { licensed: u64, held: u64 },
+    Stale { proven: u64, current: u64 },
 }
 
 impl RelaxationProof {
@@ -41,24 +41,24 @@ impl RelaxationProof {
     ///
     /// # Errors
     /// A witness without margin is no witness.
-    pub fn new(ground: Ground, version: u64) -> Result<Self, RelaxationRefusal> {
-        match ground {
-            Ground::HMatrix { margin } if margin > 0.0 => Ok(Self { ground, version }),
-            Ground::HMatrix { margin } => Err(RelaxationRefusal::NoMargin { margin }),
+    pub fn new(basis: ProofBasis, version: u64) -> Result<Self, RelaxationError> {
+        match basis {
+            ProofBasis::HMatrix { margin } if margin > 0.0 => Ok(Self { basis, version }),
+            ProofBasis::HMatrix { margin } => Err(RelaxationError::NoMargin { margin }),
             #[cfg(test)]
-            Ground::SymmetricPositiveDefinite => Ok(Self { ground, version }),
+            ProofBasis::SymmetricPositiveDefinite => Ok(Self { basis, version }),
         }
     }
 
     #[cfg(test)]
-    pub fn ground(&self) -> Ground {
-        self.ground
+    pub fn basis(&self) -> ProofBasis {
+        self.basis
     }
 
-    pub(crate) fn check(&self, held: u64) -> Result<(), RelaxationRefusal> {
-        match self.version == held {
+    pub(crate) fn check(&self, current: u64) -> Result<(), RelaxationError> {
+        match self.version == current {
             true => Ok(()),
-            false => Err(RelaxationRefusal::Stale { licensed: self.version, held }),
+            false => Err(RelaxationError::Stale { proven: self.version, current }),
         }
     }
 }
@@ -68,15 +68,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_witness_without_margin_founds_nothing() {
+    fn proof_requires_positive_margin_and_current_version() {
         for margin in [0.0, -1e-3, f64::NAN] {
-            assert!(RelaxationProof::new(Ground::HMatrix { margin }, 0).is_err(), "{margin}");
+            assert!(RelaxationProof::new(ProofBasis::HMatrix { margin }, 0).is_err(), "{margin}");
         }
-        let relaxation_proof = RelaxationProof::new(Ground::HMatrix { margin: 1e-9 }, 3).unwrap();
-        assert_eq!(relaxation_proof.check(3), Ok(()));
-        let stale = RelaxationRefusal::Stale { licensed: 3, held: 4 };
-        assert_eq!(relaxation_proof.check(4), Err(stale));
-        let renewed = RelaxationProof::new(Ground::SymmetricPositiveDefinite, 4).unwrap();
+        let proof = RelaxationProof::new(ProofBasis::HMatrix { margin: 1e-9 }, 3).unwrap();
+        assert_eq!(proof.check(3), Ok(()));
+        let stale = RelaxationError::Stale { proven: 3, current: 4 };
+        assert_eq!(proof.check(4), Err(stale));
+        let renewed = RelaxationProof::new(ProofBasis::SymmetricPositiveDefinite, 4).unwrap();
         assert_eq!(renewed.check(4), Ok(()));
     }
 }

@@ -1,72 +1,72 @@
 //! Ordered sweeps, for when so many rows are active that picking them costs more than passing over
 //! all, and the relaxation that changes between push and sweeps.
 
-use crate::live::relax::push::{PushEnd, Relaxed};
-use crate::live::relax::relaxation_proof::{RelaxationProof, RelaxationRefusal};
+use crate::live::relax::push::{PushEnd, RelaxationReport};
+use crate::live::relax::relaxation_proof::{RelaxationError, RelaxationProof};
 use crate::live::report::RelaxationEnd;
 use crate::live::system::LiveSystem;
-use crate::live::system::interrupted::Interrupted;
+use crate::live::system::resume_point::ResumePoint;
 use crate::sparse::huge_pages;
-use crate::sparse::kernel::{Reach, upper_half};
+use crate::sparse::kernel::{AccessPattern, truncated};
 
 /// When one round of push relaxes more than this part of the rows, sweeps take over: they read `x`
 /// where push writes `r`, and need no set. On a random dominant matrix a row of a sweep costs a third
 /// of a row of push, but a sweep takes every row: take-overs at a sixteenth, a quarter, a third and a
 /// half of 10,000 rows made a single change cost 292, 147, 125 and 113 µs.
-const CROWD_PART: usize = 2;
+const DENSE_DIVISOR: usize = 2;
 
 /// Sweeps stop when they find fewer than this part of the rows at or above their threshold: push ends it.
-const LEFT_PART: usize = 8;
+const SPARSE_DIVISOR: usize = 8;
 
 /// Fewer rows than this are no crowd.
-const CROWD_MIN: usize = 64;
+const MIN_DENSE_ROWS: usize = 64;
 
 /// Rows are a crowd as well when their residuals over their thresholds add up to this many times the
 /// entries of `A`: push would spread them over all rows first. A single change of a thousandth on the
 /// matrix above comes to 2, a hundred to 200.
-const CROWD_MASS: f64 = 16.0;
+const DENSE_MASS: f64 = 16.0;
 
 /// Of an `A` with at most so many entries, of which there is a copy for sweeps, this is enough: passing over all of
 /// it takes less than fetching what push picks. Less than this push brings down with few steps.
-const SPREADING_ENTRIES_MAX: usize = 1 << 13;
+const MAX_SPREADING_ENTRIES: usize = 1 << 13;
 const SPREADING_MASS: f64 = 0.5;
 
 /// Rows that are looked at for it.
-const CROWD_SAMPLE: usize = 1_024;
+const DENSITY_SAMPLE_ROWS: usize = 1_024;
 
 /// With a norm to be reached, rows at or above their threshold are left to push when they are fewer than
 /// this part.
-const LEFT_PART_BY_NORM: usize = 64;
+const SPARSE_DIVISOR_WITH_GOAL: usize = 64;
 
 /// Sweeps that leave more than this part of what they met may have come to the rounding of `x`.
-const SLOW: f64 = 0.5;
+const SLOW_RATIO: f64 = 0.5;
 
 /// Where relaxation may stop before every row is below its threshold.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NormGoal {
     /// `‖r‖₂` as measured that is small enough.
-    pub enough: f64,
+    pub threshold: f64,
     /// What sweeps aim at, below it: a little that changes afterwards then costs no sweep.
-    pub aim: f64,
+    pub target: f64,
 }
 
 /// What there is to be relaxed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Crowding {
+enum ActiveDensity {
     /// Few rows, or hardly anything: push does it.
-    None,
+    Sparse,
     /// Few rows that push would spread over many: sweeps do it sooner where they are cheap.
     Spreading,
     /// Many rows, or much: sweeps do it.
-    Crowded,
+    Dense,
 }
 
 /// How a run of sweeps ended inside.
 pub(crate) enum SweepEnd {
     /// Few rows are left.
-    Few,
+    Sparse,
     /// `‖r‖₂` as measured is small enough.
-    Near {
+    NormReached {
         norm: f64,
     },
     OverBudget,
@@ -74,11 +74,11 @@ pub(crate) enum SweepEnd {
 }
 
 /// What a sweep has met, each row just before it was relaxed.
-struct Met {
+struct SweepStats {
     /// `Σ rᵢ²`.
-    square: f64,
+    sum_of_squares: f64,
     /// Rows at or above their threshold; where sweeps are slow those that could be moved.
-    moving: usize,
+    active_rows: usize,
 }
 
 impl LiveSystem {
@@ -90,10 +90,10 @@ impl LiveSystem {
     #[cfg(test)]
     pub fn relax(
         &mut self,
-        relaxation_proof: &RelaxationProof,
-        entries_max: u64,
-    ) -> Result<Relaxed, RelaxationRefusal> {
-        self.relax_to(relaxation_proof, entries_max, None)
+        proof: &RelaxationProof,
+        max_entries: u64,
+    ) -> Result<RelaxationReport, RelaxationError> {
+        self.relax_to(proof, max_entries, None)
     }
 
     /// The same, but sweeps end as soon as `‖r‖₂` is as small as the goal has it.
@@ -102,50 +102,54 @@ impl LiveSystem {
     /// As for [`relax`](Self::relax).
     pub(crate) fn relax_to(
         &mut self,
-        relaxation_proof: &RelaxationProof,
-        entries_max: u64,
+        proof: &RelaxationProof,
+        max_entries: u64,
         goal: Option<NormGoal>,
-    ) -> Result<Relaxed, RelaxationRefusal> {
-        relaxation_proof.check(self.matrix.version())?;
-        let crowd = (self.order() / CROWD_PART).max(CROWD_MIN);
-        let mut done = Relaxed { steps: 0, entries: 0, end: RelaxationEnd::OverBudget };
-        let mut crowding = self.crowding();
+    ) -> Result<RelaxationReport, RelaxationError> {
+        proof.check(self.matrix.version())?;
+        let dense_rows = (self.order() / DENSE_DIVISOR).max(MIN_DENSE_ROWS);
+        let mut report = RelaxationReport { steps: 0, entries: 0, end: RelaxationEnd::OverBudget };
+        let mut density = self.density();
         loop {
             // What is too little for a sweep and its measurement is enough for some pushes.
-            let has_passes = entries_max - done.entries >= 2 * self.matrix.nonzeros() as u64;
-            let sweeps = has_passes
-                && match crowding {
-                    Crowding::None => false,
-                    Crowding::Spreading => goal.is_some() && self.has_copy(),
-                    Crowding::Crowded => true,
+            let has_passes = max_entries - report.entries >= 2 * self.matrix.nonzeros() as u64;
+            let should_sweep = has_passes
+                && match density {
+                    ActiveDensity::Sparse => false,
+                    ActiveDensity::Spreading => goal.is_some() && self.ensure_sliced_copy(),
+                    ActiveDensity::Dense => true,
                 };
-            if !sweeps {
-                let (steps, entries, end) = self.push_until(entries_max - done.entries, crowd);
-                done.steps += steps;
-                done.entries += entries;
+            if !should_sweep {
+                let (steps, entries, end) =
+                    self.push_until(max_entries - report.entries, dense_rows);
+                report.steps += steps;
+                report.entries += entries;
                 if let PushEnd::Ended(end) = end {
-                    return Ok(Relaxed { end, ..done });
+                    return Ok(RelaxationReport { end, ..report });
                 }
             }
             // What sweeps leave is for push.
-            crowding = Crowding::None;
-            let (steps, entries, end) = self.refine_or_sweep(entries_max - done.entries, goal);
-            done.steps += steps;
-            done.entries += entries;
+            density = ActiveDensity::Sparse;
+            let (steps, entries, end) = self.refine_or_sweep(max_entries - report.entries, goal);
+            report.steps += steps;
+            report.entries += entries;
             match end {
-                SweepEnd::Few => {}
+                SweepEnd::Sparse => {}
                 // What is left of the budget may be enough for push.
-                SweepEnd::OverBudget if entries > 0 && !self.is_crowded() => {}
+                SweepEnd::OverBudget if entries > 0 && !self.is_dense() => {}
                 SweepEnd::OverBudget => {
                     if entries == 0 {
-                        self.interrupted = Some(Interrupted::Sweeps);
+                        self.resume_point = Some(ResumePoint::Sweeps);
                     }
-                    return Ok(done);
+                    return Ok(report);
                 }
-                SweepEnd::Near { norm } => {
-                    return Ok(Relaxed { end: RelaxationEnd::Near { norm }, ..done });
+                SweepEnd::NormReached { norm } => {
+                    return Ok(RelaxationReport {
+                        end: RelaxationEnd::NormReached { norm },
+                        ..report
+                    });
                 }
-                SweepEnd::Failed(end) => return Ok(Relaxed { end, ..done }),
+                SweepEnd::Failed(end) => return Ok(RelaxationReport { end, ..report }),
             }
         }
     }
@@ -153,55 +157,55 @@ impl LiveSystem {
     /// By corrections where they get to the goal, else by sweeps over `A` itself.
     fn refine_or_sweep(
         &mut self,
-        entries_max: u64,
+        max_entries: u64,
         goal: Option<NormGoal>,
     ) -> (u64, u64, SweepEnd) {
-        let refined = goal.map(|goal| self.refine_until(entries_max, goal));
+        let refined = goal.map(|goal| self.refine_until(max_entries, goal));
         let (steps_before, entries_before, end) = refined.unwrap_or((0, 0, None));
         if let Some(end) = end {
             return (steps_before, entries_before, end);
         }
-        let (steps, entries, end) = self.sweep_until(entries_max - entries_before, goal);
+        let (steps, entries, end) = self.sweep_until(max_entries - entries_before, goal);
         (steps_before + steps, entries_before + entries, end)
     }
 
     /// Whether so much is to be relaxed that sweeps do it sooner.
-    pub(crate) fn is_crowded(&self) -> bool {
-        self.crowding() == Crowding::Crowded
+    pub(crate) fn is_dense(&self) -> bool {
+        self.density() == ActiveDensity::Dense
     }
 
     /// By a thousand of the rows. A push that was interrupted goes on: what it serves in a round will tell.
-    fn crowding(&self) -> Crowding {
-        match self.interrupted {
-            Some(Interrupted::Push(_)) => return Crowding::None,
-            Some(Interrupted::Sweeps) => return Crowding::Crowded,
+    fn density(&self) -> ActiveDensity {
+        match self.resume_point {
+            Some(ResumePoint::Push(_)) => return ActiveDensity::Sparse,
+            Some(ResumePoint::Sweeps) => return ActiveDensity::Dense,
             None => {}
         }
-        let (rows, mass) = self.load();
-        let has_crowd = rows >= (self.order() / CROWD_PART) as f64 || mass >= CROWD_MASS;
-        let is_near = self.matrix.nonzeros() <= SPREADING_ENTRIES_MAX;
-        match rows >= CROWD_MIN as f64 && has_crowd {
-            true => Crowding::Crowded,
-            false if is_near && mass >= SPREADING_MASS => Crowding::Spreading,
-            false => Crowding::None,
+        let (rows, mass) = self.active_load();
+        let has_many = rows >= (self.order() / DENSE_DIVISOR) as f64 || mass >= DENSE_MASS;
+        let is_small = self.matrix.nonzeros() <= MAX_SPREADING_ENTRIES;
+        match rows >= MIN_DENSE_ROWS as f64 && has_many {
+            true => ActiveDensity::Dense,
+            false if is_small && mass >= SPREADING_MASS => ActiveDensity::Spreading,
+            false => ActiveDensity::Sparse,
         }
     }
 
     /// Rows that are to be relaxed, and their residuals over their thresholds for each entry of `A`; at about.
-    fn load(&self) -> (f64, f64) {
+    fn active_load(&self) -> (f64, f64) {
         let (mut rows, mut residuals) = (0.0, 0.0);
-        self.sample_active(CROWD_SAMPLE, |node, stands_for| {
-            rows += stands_for;
-            residuals += stands_for * node.r.abs();
+        self.sample_active(DENSITY_SAMPLE_ROWS, |node, weight| {
+            rows += weight;
+            residuals += weight * node.r.abs();
         });
         (rows, residuals / self.threshold.value() / self.matrix.nonzeros() as f64)
     }
 
     /// Passes over `A` that sweeps and their measurement are foreseen to take to the goal; 0 where no sweep has
     /// told yet.
-    pub(crate) fn passes_to(&self, goal: NormGoal) -> u64 {
+    pub(crate) fn predicted_passes(&self, goal: NormGoal) -> u64 {
         let Some(contraction) = self.contraction else { return 0 };
-        let sweeps = (goal.aim / self.active_norm_about()).ln() / contraction.ln();
+        let sweeps = (goal.target / self.approx_active_norm()).ln() / contraction.ln();
         (sweeps.ceil().max(0.0) as u64).saturating_add(2)
     }
 
@@ -211,53 +215,56 @@ impl LiveSystem {
     ///
     /// What a sweep leaves is not what it has met: it is foreseen to be smaller by as much as when that was
     /// measured last, in this run or one before; until then by what the last sweep brought.
-    fn sweep_until(&mut self, entries_max: u64, goal: Option<NormGoal>) -> (u64, u64, SweepEnd) {
+    fn sweep_until(&mut self, max_entries: u64, goal: Option<NormGoal>) -> (u64, u64, SweepEnd) {
         let product = self.matrix.nonzeros() as u64;
-        let passes_max = entries_max / product.max(1);
-        if passes_max < 2 {
+        let max_passes = max_entries / product.max(1);
+        if max_passes < 2 {
             return (0, 0, SweepEnd::OverBudget);
         }
         let n = self.order() as u64;
-        let few = self.order() / if goal.is_some() { LEFT_PART_BY_NORM } else { LEFT_PART };
-        let ceiling = self.ceiling();
+        let sparse_rows =
+            self.order() / if goal.is_some() { SPARSE_DIVISOR_WITH_GOAL } else { SPARSE_DIVISOR };
+        let divergence_limit = self.divergence_limit();
         let inverses = self.inverse_diagonals();
-        let is_without = |row: &usize| inverses[*row] == 0;
-        let without_diagonal: Vec<usize> = (0..inverses.len()).filter(is_without).collect();
-        let (mut x, mut fresh) = (self.copy_x(), vec![]);
-        let (mut sweeps, mut passes, mut met_before, mut is_slow) = (0, 0, f64::INFINITY, false);
+        let lacks_diagonal = |row: &usize| inverses[*row] == 0;
+        let without_diagonal: Vec<usize> = (0..inverses.len()).filter(lacks_diagonal).collect();
+        let (mut x, mut measured) = (self.copy_x(), vec![]);
+        let (mut sweeps, mut passes, mut previous_norm, mut is_slow) = (0, 0, f64::INFINITY, false);
         loop {
             (sweeps, passes) = (sweeps + 1, passes + 1);
-            let met = self.sweep_all(&inverses, &mut x, ceiling, is_slow);
+            let stats = self.sweep_all(&inverses, &mut x, divergence_limit, is_slow);
             let unsettled = without_diagonal.iter().find(|&&row| {
                 let products = self.matrix.row(row).map(|(col, value)| value * x[col as usize]);
                 self.threshold.is_reached_by(self.rhs[row] - products.sum::<f64>())
             });
             let zero_diagonal = unsettled.map(|&row| RelaxationEnd::ZeroDiagonal { row });
-            let met = match met.and_then(|met| zero_diagonal.map_or(Ok(met), Err)) {
-                Ok(met) => met,
+            let stats = match stats.and_then(|stats| zero_diagonal.map_or(Ok(stats), Err)) {
+                Ok(stats) => stats,
                 Err(failure) => return (0, passes * product, SweepEnd::Failed(failure)),
             };
-            let norm_met = met.square.sqrt();
-            let foreseen = norm_met * self.fall.unwrap_or((norm_met / met_before).min(1.0));
-            is_slow = norm_met > SLOW * met_before;
-            self.contraction = Some(norm_met / met_before)
-                .filter(|part| 0.0 < *part && *part < 1.0)
+            let sweep_norm = stats.sum_of_squares.sqrt();
+            let predicted =
+                sweep_norm * self.sweep_reduction.unwrap_or((sweep_norm / previous_norm).min(1.0));
+            is_slow = sweep_norm > SLOW_RATIO * previous_norm;
+            self.contraction = Some(sweep_norm / previous_norm)
+                .filter(|ratio| 0.0 < *ratio && *ratio < 1.0)
                 .or(self.contraction);
-            met_before = norm_met;
-            let is_few = met.moving <= few;
-            let is_last = passes + 2 > passes_max;
-            if !(is_few || is_last || goal.is_some_and(|goal| foreseen <= goal.aim)) {
+            previous_norm = sweep_norm;
+            let is_sparse = stats.active_rows <= sparse_rows;
+            let is_last = passes + 2 > max_passes;
+            if !(is_sparse || is_last || goal.is_some_and(|goal| predicted <= goal.target)) {
                 continue;
             }
-            fresh.resize(x.len(), 0.0);
-            let norm = self.take_over(&x, &mut fresh);
+            measured.resize(x.len(), 0.0);
+            let norm = self.set_x_and_measure(&x, &mut measured);
             passes += 1;
-            self.fall = Some(norm / norm_met).filter(|fall| fall.is_finite());
+            self.sweep_reduction =
+                Some(norm / sweep_norm).filter(|reduction| reduction.is_finite());
             let end = match goal {
-                Some(goal) if norm <= goal.enough => SweepEnd::Near { norm },
-                _ if is_few => SweepEnd::Few,
+                Some(goal) if norm <= goal.threshold => SweepEnd::NormReached { norm },
+                _ if is_sparse => SweepEnd::Sparse,
                 // A sweep without its measurement would be lost.
-                _ if passes + 2 > passes_max => SweepEnd::OverBudget,
+                _ if passes + 2 > max_passes => SweepEnd::OverBudget,
                 _ => continue,
             };
             return (sweeps * n, passes * product, end);
@@ -270,7 +277,7 @@ impl LiveSystem {
         inverses
             .iter_mut()
             .zip(&self.nodes)
-            .for_each(|(inverse, node)| *inverse = node.inverse_half());
+            .for_each(|(inverse, node)| *inverse = node.packed_inverse());
         inverses
     }
 
@@ -279,37 +286,51 @@ impl LiveSystem {
         &self,
         inverses: &[u32],
         x: &mut [f64],
-        ceiling: f64,
+        divergence_limit: f64,
         is_slow: bool,
-    ) -> Result<Met, RelaxationEnd> {
-        let met = match (self.matrix.stored_rows().reach(), is_slow) {
-            (Reach::Cached, false) => self.sweep::<{ Reach::CACHED }, false>(inverses, x),
-            (Reach::Cached, true) => self.sweep::<{ Reach::CACHED }, true>(inverses, x),
-            (Reach::Streamed, false) => self.sweep::<{ Reach::STREAMED }, false>(inverses, x),
-            (Reach::Streamed, true) => self.sweep::<{ Reach::STREAMED }, true>(inverses, x),
-            (Reach::Scattered, false) => self.sweep::<{ Reach::SCATTERED }, false>(inverses, x),
-            (Reach::Scattered, true) => self.sweep::<{ Reach::SCATTERED }, true>(inverses, x),
+    ) -> Result<SweepStats, RelaxationEnd> {
+        let stats = match (self.matrix.stored_rows().access_pattern(), is_slow) {
+            (AccessPattern::Cached, false) => {
+                self.sweep::<{ AccessPattern::CACHED }, false>(inverses, x)
+            }
+            (AccessPattern::Cached, true) => {
+                self.sweep::<{ AccessPattern::CACHED }, true>(inverses, x)
+            }
+            (AccessPattern::Streamed, false) => {
+                self.sweep::<{ AccessPattern::STREAMED }, false>(inverses, x)
+            }
+            (AccessPattern::Streamed, true) => {
+                self.sweep::<{ AccessPattern::STREAMED }, true>(inverses, x)
+            }
+            (AccessPattern::Scattered, false) => {
+                self.sweep::<{ AccessPattern::SCATTERED }, false>(inverses, x)
+            }
+            (AccessPattern::Scattered, true) => {
+                self.sweep::<{ AccessPattern::SCATTERED }, true>(inverses, x)
+            }
         };
         // At least the largest residual met; not a number where one was not.
-        match met.square <= ceiling * ceiling && met.square.is_finite() {
-            true => Ok(met),
-            false => self.failure(x, ceiling).map_or(Ok(met), Err),
+        match stats.sum_of_squares <= divergence_limit * divergence_limit
+            && stats.sum_of_squares.is_finite()
+        {
+            true => Ok(stats),
+            false => self.diagnose_failure(x, divergence_limit).map_or(Ok(stats), Err),
         }
     }
 
     /// One sweep over all rows, `xᵢ += (bᵢ − aᵢ · x) / aᵢᵢ`. Whether rows can be moved is counted where
-    /// `COUNTS_LOST`: it takes a quarter of the time of a sweep in cache.
-    fn sweep<const REACH: u8, const COUNTS_LOST: bool>(
+    /// `CHECK_ROUNDING`: it takes a quarter of the time of a sweep in cache.
+    fn sweep<const REACH: u8, const CHECK_ROUNDING: bool>(
         &self,
         inverses: &[u32],
         x: &mut [f64],
-    ) -> Met {
+    ) -> SweepStats {
         let rows = self.matrix.stored_rows();
         let (overlay, threshold) = (self.matrix.overlay(), self.threshold);
         let has_overlay = !overlay.is_empty();
         let mut overlaid = overlay.entries().peekable();
         assert!(x.len() == self.order() && inverses.len() == self.order());
-        let mut met = Met { square: 0.0, moving: 0 };
+        let mut stats = SweepStats { sum_of_squares: 0.0, active_rows: 0 };
         for (row, (inverse, b)) in inverses.iter().zip(&self.rhs).enumerate() {
             // SAFETY: `row` is below n, the length of `x`.
             let mut r = b - unsafe { rows.row_dot::<REACH>(row, x) };
@@ -318,30 +339,32 @@ impl LiveSystem {
                     r -= entry.value * x[entry.col as usize];
                 }
             }
-            let update = r * upper_half::value(*inverse);
+            let update = r * truncated::from_u32(*inverse);
             // SAFETY: as above.
             let value = unsafe { x.get_unchecked_mut(row) };
             let before = *value;
             *value = before + update;
-            met.square += r * r;
-            let is_lost = COUNTS_LOST && update.abs() <= f64::EPSILON * before.abs();
-            met.moving += usize::from(threshold.is_reached_by(r) & !is_lost);
+            stats.sum_of_squares += r * r;
+            let is_rounded_away = CHECK_ROUNDING && update.abs() <= f64::EPSILON * before.abs();
+            stats.active_rows += usize::from(threshold.is_reached_by(r) & !is_rounded_away);
         }
-        met
+        stats
     }
 
     /// What has gone wrong in a sweep that left `x`, by the residuals now.
     #[cold]
-    fn failure(&self, x: &[f64], ceiling: f64) -> Option<RelaxationEnd> {
-        let mut fresh = vec![0.0; self.order()];
-        self.matrix.residual(x, &self.rhs, &mut fresh);
-        let of_row = |(row, &residual): (usize, &f64)| match () {
+    fn diagnose_failure(&self, x: &[f64], divergence_limit: f64) -> Option<RelaxationEnd> {
+        let mut measured = vec![0.0; self.order()];
+        self.matrix.residual(x, &self.rhs, &mut measured);
+        let row_failure = |(row, &residual): (usize, &f64)| match () {
             () if !residual.is_finite() || !x[row].is_finite() => {
                 Some(RelaxationEnd::NotFinite { row })
             }
-            () if residual.abs() > ceiling => Some(RelaxationEnd::Diverging { row, residual }),
+            () if residual.abs() > divergence_limit => {
+                Some(RelaxationEnd::Diverging { row, residual })
+            }
             () => None,
         };
-        fresh.iter().enumerate().find_map(of_row)
+        measured.iter().enumerate().find_map(row_failure)
     }
 }

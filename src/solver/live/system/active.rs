@@ -14,7 +14,7 @@ pub(crate) struct ActiveRows {
 
 impl ActiveRows {
     /// The empty subset of `0..n`.
-    pub fn none(n: usize) -> Self {
+    pub fn new(n: usize) -> Self {
         let rows = n.div_ceil(64);
         let words = rows.div_ceil(64);
         Self { rows: vec![0; rows], words: vec![0; words], blocks: vec![0; words.div_ceil(64)] }
@@ -93,31 +93,31 @@ impl ActiveRows {
         None
     }
 
-    /// Shows at most `rows_max` rows of the set, each with the number of rows that it stands for: all of
+    /// Shows at most `max_rows` rows of the set, each with the number of rows that it stands for: all of
     /// them, for one each, where their words have no more rows than that in equal parts. O(n / 4,096 +
-    /// `rows_max`).
-    pub fn sample(&self, rows_max: usize, mut look: impl FnMut(usize, f64)) {
+    /// `max_rows`).
+    pub fn sample(&self, max_rows: usize, mut visit: impl FnMut(usize, f64)) {
         let filled: usize = self.words.iter().map(|word| word.count_ones() as usize).sum();
-        let stride = filled.div_ceil(rows_max).max(1);
+        let stride = filled.div_ceil(max_rows).max(1);
         let visited = filled.div_ceil(stride);
-        let of_a_word = rows_max / visited.max(1);
+        let rows_per_word = max_rows / visited.max(1);
         let (mut skip, mut seen) = (0, 0);
-        for (at, &words) in self.words.iter().enumerate() {
+        for (index, &words) in self.words.iter().enumerate() {
             let mut words = words;
             while words != 0 && skip < words.count_ones() {
                 (0..skip).for_each(|_| words &= words - 1);
-                let word = 64 * at + words.trailing_zeros() as usize;
+                let word = 64 * index + words.trailing_zeros() as usize;
                 words &= words - 1;
                 let count = self.rows[word].count_ones() as usize;
-                let step = count.div_ceil(of_a_word);
+                let step = count.div_ceil(rows_per_word);
                 // Not always the first of a word: what is regular in the system is not to show.
                 let first = seen % step;
                 let taken = (count - first).div_ceil(step);
-                let stands_for = (count * filled) as f64 / (taken * visited) as f64;
+                let weight = (count * filled) as f64 / (taken * visited) as f64;
                 let mut bits = self.rows[word];
                 for position in 0..count {
                     if position % step == first {
-                        look(64 * word + bits.trailing_zeros() as usize, stands_for);
+                        visit(64 * word + bits.trailing_zeros() as usize, weight);
                     }
                     bits &= bits - 1;
                 }
@@ -138,11 +138,11 @@ impl ActiveRows {
     /// Makes the set that of the rows below `n` for which `is_active` is 1 where it is 0 for others. O(n).
     // What `is_active` adds up on its way stays in registers only where both are one loop: half of the time.
     #[inline(always)]
-    pub fn rewrite(&mut self, n: usize, mut is_active: impl FnMut(usize) -> u64) {
+    pub fn rebuild(&mut self, n: usize, mut is_active: impl FnMut(usize) -> u64) {
         self.clear();
         for (word, bits) in self.rows.iter_mut().enumerate() {
             let rows = 64 * word..n.min(64 * word + 64);
-            *bits = rows.enumerate().fold(0, |bits, (at, row)| bits | is_active(row) << at);
+            *bits = rows.enumerate().fold(0, |bits, (index, row)| bits | is_active(row) << index);
             if *bits != 0 {
                 self.words[word / 64] |= 1 << (word % 64);
                 self.blocks[word / 4_096] |= 1 << (word / 64 % 64);
@@ -157,10 +157,10 @@ impl ActiveRows {
     /// Rows in the set. O(n / 4,096 + words that are not empty).
     pub fn count(&self) -> usize {
         let mut count = 0;
-        for (at, &filled) in self.words.iter().enumerate() {
+        for (index, &filled) in self.words.iter().enumerate() {
             let mut filled = filled;
             while filled != 0 {
-                let word = 64 * at + filled.trailing_zeros() as usize;
+                let word = 64 * index + filled.trailing_zeros() as usize;
                 count += self.rows[word].count_ones() as usize;
                 filled &= filled - 1;
             }
@@ -187,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    fn walked(active: &ActiveRows) -> Vec<usize> {
+    fn collect_rows(active: &ActiveRows) -> Vec<usize> {
         let mut rows: Vec<usize> = vec![];
         while let Some(row) = active.next_from(rows.last().map_or(0, |row| row + 1)) {
             rows.push(row);
@@ -195,40 +195,40 @@ mod tests {
         rows
     }
 
-    fn check_sample(active: &ActiveRows, expected: &BTreeSet<usize>, rows_max: usize) {
-        let (mut rows, mut stood_for) = (vec![], 0.0);
-        active.sample(rows_max, |row, stands_for| {
+    fn check_sample(active: &ActiveRows, expected: &BTreeSet<usize>, max_rows: usize) {
+        let (mut rows, mut total_weight) = (vec![], 0.0);
+        active.sample(max_rows, |row, weight| {
             rows.push(row);
-            stood_for += stands_for;
+            total_weight += weight;
         });
-        assert!(rows.is_sorted_by(|a, b| a < b) && rows.len() <= rows_max);
+        assert!(rows.is_sorted_by(|a, b| a < b) && rows.len() <= max_rows);
         assert!(rows.iter().all(|row| expected.contains(row)));
         assert_eq!(rows.is_empty(), expected.is_empty());
         let words = expected.iter().map(|row| row / 64).collect::<BTreeSet<_>>().len();
-        if 64 * words <= rows_max {
-            assert!(rows.iter().eq(expected) && stood_for == expected.len() as f64);
+        if 64 * words <= max_rows {
+            assert!(rows.iter().eq(expected) && total_weight == expected.len() as f64);
         }
     }
 
     #[test]
-    fn a_sample_stands_for_all_rows() {
-        let mut active = ActiveRows::none(1_000_000);
-        let in_it = |row: usize| row.is_multiple_of(7) || (300_000..400_000).contains(&row);
-        active.rewrite(1_000_000, |row| u64::from(in_it(row)));
-        let count = (0..1_000_000).filter(|row| in_it(*row)).count();
-        let (mut stood_for, mut sum) = (0.0, 0.0);
-        active.sample(1_024, |row, stands_for| {
-            stood_for += stands_for;
-            sum += stands_for * (row % 64) as f64;
+    fn weighted_sample_represents_all_rows() {
+        let mut active = ActiveRows::new(1_000_000);
+        let is_member = |row: usize| row.is_multiple_of(7) || (300_000..400_000).contains(&row);
+        active.rebuild(1_000_000, |row| u64::from(is_member(row)));
+        let count = (0..1_000_000).filter(|row| is_member(*row)).count();
+        let (mut total_weight, mut sum) = (0.0, 0.0);
+        active.sample(1_024, |row, weight| {
+            total_weight += weight;
+            sum += weight * (row % 64) as f64;
         });
-        let part = stood_for / count as f64;
-        assert!((0.95..1.05).contains(&part), "{part}");
-        let mean = sum / stood_for;
+        let ratio = total_weight / count as f64;
+        assert!((0.95..1.05).contains(&ratio), "{ratio}");
+        let mean = sum / total_weight;
         assert!((29.0..34.0).contains(&mean), "the positions within words average 31.5: {mean}");
     }
 
     fn check(n: usize, steps: &[(usize, bool)]) {
-        let (mut active, mut expected) = (ActiveRows::none(n), BTreeSet::new());
+        let (mut active, mut expected) = (ActiveRows::new(n), BTreeSet::new());
         for &(row, is_in) in steps {
             let row = row % n;
             if is_in {
@@ -239,19 +239,19 @@ mod tests {
                 expected.remove(&row);
             }
         }
-        assert_eq!(walked(&active), expected.iter().copied().collect::<Vec<_>>());
-        for rows_max in [1, 2, 3, 64, 1_024] {
-            check_sample(&active, &expected, rows_max);
+        assert_eq!(collect_rows(&active), expected.iter().copied().collect::<Vec<_>>());
+        for max_rows in [1, 2, 3, 64, 1_024] {
+            check_sample(&active, &expected, max_rows);
         }
         assert_eq!((active.count(), active.is_empty()), (expected.len(), expected.is_empty()));
         active.clear();
-        assert!(active.is_empty() && walked(&active).is_empty());
-        active.rewrite(n, |row| u64::from(expected.contains(&row)));
-        assert_eq!(walked(&active), expected.into_iter().collect::<Vec<_>>());
+        assert!(active.is_empty() && collect_rows(&active).is_empty());
+        active.rebuild(n, |row| u64::from(expected.contains(&row)));
+        assert_eq!(collect_rows(&active), expected.into_iter().collect::<Vec<_>>());
     }
 
     #[test]
-    fn rows_at_the_ends_of_words_and_blocks_are_found() {
+    fn finds_rows_at_word_and_block_boundaries() {
         for n in [1, 63, 64, 65, 4_096, 4_097, 262_144, 262_145, 600_000] {
             let edges = [0, 63, 64, 4_095, 4_096, 262_143, 262_144, 524_288, n - 1];
             check(n, &edges.map(|row| (row, true)));
@@ -262,8 +262,8 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_of_nothing_marks_nothing() {
-        let mut active = ActiveRows::none(10);
+    fn marking_inactive_row_is_noop() {
+        let mut active = ActiveRows::new(10);
         // SAFETY: 7 is below 10.
         unsafe { active.mark(7, 0) };
         assert!(active.is_empty());
@@ -271,7 +271,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_set_under_change_is_walked_in_order(
+        fn iterates_in_order_after_inserts_and_removals(
             n in 1..700_000usize,
             steps in proptest::collection::vec((any::<usize>(), any::<bool>()), 0..200),
         ) {

@@ -5,23 +5,23 @@ use crate::live::system::overlay::Overlay;
 use crate::sparse::stencils::Stencils;
 use crate::sparse::system::{CsrMatrix, Rows};
 use crate::sparse::{huge_pages, kernel};
-use crate::types::update::EditFault;
+use crate::types::update::EditError;
 
 /// The most entries a live matrix can hold: column ends share their word with a mark.
-pub const ENTRIES_MAX: usize = (1 << 31) - 1;
+pub const MAX_ENTRIES: usize = (1 << 31) - 1;
 
 /// The overlay is merged when it holds more than this part of the arrays' entries. A merge costs about
 /// two dozen memory accesses for each entry that it brings in, and an overlay of this size makes a push
 /// or a product a few percent dearer.
-const OVERLAY_PART: usize = 16;
+const OVERLAY_DIVISOR: usize = 16;
 
 /// An overlay this small is not worth a merge.
-const OVERLAY_KEPT: usize = 64;
+const MIN_MERGE_ENTRIES: usize = 64;
 
 /// A square matrix, n by n, whose entries change.
 ///
 /// 24 bytes for each entry (value and index by row and by column), 8 for each row, and 80 for each entry of
-/// the overlay, of which there are at most one for [`OVERLAY_PART`] others. A merge frees the columns before
+/// the overlay, of which there are at most one for [`OVERLAY_DIVISOR`] others. A merge frees the columns before
 /// it copies the rows, so it needs no more than that at any time.
 #[derive(Debug, Clone)]
 pub struct LiveMatrix {
@@ -34,7 +34,7 @@ pub struct LiveMatrix {
     column_entries: Vec<ColumnEntry>,
     overlay: Overlay,
     version: u64,
-    entries_max: usize,
+    max_entries: usize,
 }
 
 /// An entry of a column: 12 bytes, so that a short column is one cache line.
@@ -55,23 +55,23 @@ pub(crate) enum Slot {
 }
 
 impl LiveMatrix {
-    /// Builds the columns beside the rows. O(nnz + n). `entries_max` bounds what changes may add.
+    /// Builds the columns beside the rows. O(nnz + n). `max_entries` bounds what changes may add.
     ///
     /// # Errors
-    /// `A` has more entries than `entries_max` or [`ENTRIES_MAX`].
-    pub fn new(matrix: CsrMatrix, entries_max: usize) -> Result<Self, EditFault> {
-        let entries_max = entries_max.min(ENTRIES_MAX);
-        if matrix.nnz() > entries_max {
-            return Err(EditFault::TooManyEntries { entries_max });
+    /// `A` has more entries than `max_entries` or [`MAX_ENTRIES`].
+    pub fn new(matrix: CsrMatrix, max_entries: usize) -> Result<Self, EditError> {
+        let max_entries = max_entries.min(MAX_ENTRIES);
+        if matrix.nnz() > max_entries {
+            return Err(EditError::TooManyEntries { max_entries });
         }
         let (mut row_pointers, mut col_indices, mut row_values) = matrix.into_raw_storage();
         // Whoever assembled them may have reserved more.
         row_pointers.shrink_to_fit();
         col_indices.shrink_to_fit();
         row_values.shrink_to_fit();
-        huge_pages::gather(&row_pointers);
-        huge_pages::gather(&col_indices);
-        huge_pages::gather(&row_values);
+        huge_pages::collapse(&row_pointers);
+        huge_pages::collapse(&col_indices);
+        huge_pages::collapse(&row_values);
         let mut live = Self {
             row_pointers,
             col_indices,
@@ -81,7 +81,7 @@ impl LiveMatrix {
             column_entries: vec![],
             overlay: Overlay::default(),
             version: 0,
-            entries_max,
+            max_entries,
         };
         live.index_rows();
         Ok(live)
@@ -103,7 +103,7 @@ impl LiveMatrix {
     }
 
     /// Stored entries that are not in the compressed arrays yet.
-    pub fn overlaid(&self) -> usize {
+    pub fn overlay_len(&self) -> usize {
         self.overlay.len()
     }
 
@@ -177,8 +177,8 @@ impl LiveMatrix {
     }
 
     /// Whether the overlay has grown so far that merging it pays.
-    pub fn wants_merge(&self) -> bool {
-        self.overlay.len() > (self.row_values.len() / OVERLAY_PART).max(OVERLAY_KEPT)
+    pub fn should_merge(&self) -> bool {
+        self.overlay.len() > (self.row_values.len() / OVERLAY_DIVISOR).max(MIN_MERGE_ENTRIES)
     }
 
     /// Brings the overlay into the compressed arrays; entries of the overlay that are 0 again are
@@ -196,25 +196,25 @@ impl LiveMatrix {
         self.index_rows();
     }
 
-    pub(crate) fn entries_max(&self) -> usize {
-        self.entries_max
+    pub(crate) fn max_entries(&self) -> usize {
+        self.max_entries
     }
 
     /// Finds an entry and what it holds. O(log) of the entries of its row and of the overlay.
     pub(crate) fn locate(&self, row: usize, col: usize) -> (Slot, f64) {
         let in_row = self.row_range(row);
-        if let Ok(at) = self.col_indices[in_row.clone()].binary_search(&(col as u32)) {
-            let slot = in_row.start + at;
+        if let Ok(index) = self.col_indices[in_row.clone()].binary_search(&(col as u32)) {
+            let slot = in_row.start + index;
             return (Slot::Stored(slot as u32), self.row_values[slot]);
         }
-        match self.overlay.find(row as u32, col as u32) {
+        match self.overlay.get(row as u32, col as u32) {
             Some(value) => (Slot::Overlaid, value),
             None => (Slot::Absent, 0.0),
         }
     }
 
     /// Where the columns have an entry that the rows have. O(log) of the entries of its column.
-    fn in_column(&self, row: usize, col: usize) -> usize {
+    fn column_slot(&self, row: usize, col: usize) -> usize {
         let range = self.column_range(col);
         let entries = &self.column_entries[range.clone()];
         range.start + entries.partition_point(|entry| (entry.row as usize) < row)
@@ -227,22 +227,22 @@ impl LiveMatrix {
         match slot {
             Slot::Stored(slot) => {
                 self.row_values[slot as usize] = value;
-                let in_column = self.in_column(row, col);
-                self.column_entries[in_column].value = value;
+                let column_slot = self.column_slot(row, col);
+                self.column_entries[column_slot].value = value;
             }
             Slot::Overlaid | Slot::Absent => self.overlay.set(row as u32, col as u32, value),
         }
     }
 
     /// Writes into a stored row what the columns hold of it; returns what it held.
-    pub(crate) fn row_from_columns(&mut self, row: usize) -> Vec<f64> {
+    pub(crate) fn restore_row_from_columns(&mut self, row: usize) -> Vec<f64> {
         let range = self.row_range(row);
-        let held = self.row_values[range.clone()].to_vec();
+        let previous = self.row_values[range.clone()].to_vec();
         for slot in range {
-            let in_column = self.in_column(row, self.col_indices[slot] as usize);
-            self.row_values[slot] = self.column_entries[in_column].value;
+            let column_slot = self.column_slot(row, self.col_indices[slot] as usize);
+            self.row_values[slot] = self.column_entries[column_slot].value;
         }
-        held
+        previous
     }
 
     /// Writes the values of a stored row, and nothing else.
@@ -258,23 +258,23 @@ impl LiveMatrix {
     }
 
     /// Alters the first entry of a row where the rows are stored, and nowhere else.
-    pub(crate) fn alter_first(&mut self, row: usize, by: f64) {
+    pub(crate) fn corrupt_row(&mut self, row: usize, amount: f64) {
         if let Some(slot) = self.row_range(row).next() {
-            self.row_values[slot] += by;
+            self.row_values[slot] += amount;
         }
     }
 
     /// Alters the first entry of a column where the columns are stored, and nowhere else.
     #[cfg(test)]
-    pub(crate) fn alter_column(&mut self, col: usize, by: f64) {
+    pub(crate) fn corrupt_column(&mut self, col: usize, amount: f64) {
         let slot = self.column_range(col).start;
-        let altered = self.column_entries[slot].value + by;
-        self.column_entries[slot].value = altered;
+        let corrupted = self.column_entries[slot].value + amount;
+        self.column_entries[slot].value = corrupted;
     }
 
     pub(crate) fn stored_rows(&self) -> Rows<'_> {
         let stencils = self.stencils.as_ref();
-        let rows = Rows::plain(&self.row_pointers, &self.col_indices, &self.row_values);
+        let rows = Rows::new(&self.row_pointers, &self.col_indices, &self.row_values);
         Rows { stencils, ..rows }
     }
 
@@ -291,16 +291,16 @@ impl LiveMatrix {
         self.column_pointers[col] as usize..self.column_pointers[col + 1] as usize
     }
 
-    /// Entries of a row; none where the overlay holds more than `counted_max` of them.
-    pub(crate) fn row_len_up_to(&self, row: usize, counted_max: usize) -> Option<usize> {
-        let overlaid = self.overlay.row(row).take(counted_max + 1).count();
-        (overlaid <= counted_max).then(|| self.row_range(row).len() + overlaid)
+    /// Entries of a row; none where the overlay holds more than `max_count` of them.
+    pub(crate) fn row_len_up_to(&self, row: usize, max_count: usize) -> Option<usize> {
+        let overlaid = self.overlay.row(row).take(max_count + 1).count();
+        (overlaid <= max_count).then(|| self.row_range(row).len() + overlaid)
     }
 
     /// The same of a column.
-    pub(crate) fn column_len_up_to(&self, col: usize, counted_max: usize) -> Option<usize> {
-        let overlaid = self.overlay.column(col).take(counted_max + 1).count();
-        (overlaid <= counted_max).then(|| self.column_range(col).len() + overlaid)
+    pub(crate) fn column_len_up_to(&self, col: usize, max_count: usize) -> Option<usize> {
+        let overlaid = self.overlay.column(col).take(max_count + 1).count();
+        (overlaid <= max_count).then(|| self.column_range(col).len() + overlaid)
     }
 
     fn row_range(&self, row: usize) -> std::ops::Range<usize> {
@@ -316,8 +316,8 @@ impl LiveMatrix {
         let mut added = self.overlay.entries().filter(|entry| entry.value != 0.0).peekable();
         pointers.push(0);
         for row in 0..self.order() {
-            let (cols, held) = self.stored_rows().row(row);
-            for (&col, &value) in cols.iter().zip(held) {
+            let (cols, stored) = self.stored_rows().row(row);
+            for (&col, &value) in cols.iter().zip(stored) {
                 while let Some(new) = added.next_if(|new| (new.row, new.col) < (row as u32, col)) {
                     indices.push(new.col);
                     values.push(new.value);
@@ -336,7 +336,7 @@ impl LiveMatrix {
 
     /// What is kept beside the rows to find one's way in them.
     fn index_rows(&mut self) {
-        self.stencils = Stencils::of(&self.row_pointers, &self.col_indices);
+        self.stencils = Stencils::detect(&self.row_pointers, &self.col_indices);
         self.build_columns();
     }
 
@@ -347,10 +347,10 @@ impl LiveMatrix {
         self.column_entries = huge_pages::filled(ColumnEntry { row: 0, value: 0.0 }, entries);
         for row in 0..self.order() {
             for slot in self.row_range(row) {
-                let at = &mut next[self.col_indices[slot] as usize];
+                let index = &mut next[self.col_indices[slot] as usize];
                 let value = self.row_values[slot];
-                self.column_entries[*at as usize] = ColumnEntry { row: row as u32, value };
-                *at += 1;
+                self.column_entries[*index as usize] = ColumnEntry { row: row as u32, value };
+                *index += 1;
             }
         }
         // Each start has moved to its column's end, which is where the next column starts.

@@ -1,7 +1,7 @@
 //! What relaxing a row needs of its unknown, packed into half a cache line.
 
 use crate::bounds::digest::RowDigest;
-use crate::sparse::kernel::upper_half;
+use crate::sparse::kernel::truncated;
 
 /// The mark in a column's end: the overlay holds entries of the column, too.
 const OVERLAID: u32 = 1 << 31;
@@ -32,7 +32,7 @@ impl Node {
     }
 
     pub fn set_diagonal(&mut self, diagonal: f64) {
-        self.inverse = if diagonal == 0.0 { 0 } else { upper_half::of(1.0 / diagonal) };
+        self.inverse = if diagonal == 0.0 { 0 } else { truncated::to_u32(1.0 / diagonal) };
     }
 
     pub fn set_column(&mut self, range: std::ops::Range<usize>) {
@@ -63,17 +63,17 @@ impl Node {
     /// `1 / aᵢᵢ` to 20 bits.
     #[inline(always)]
     pub fn inverse_diagonal(&self) -> f64 {
-        upper_half::value(self.inverse)
+        truncated::from_u32(self.inverse)
     }
 
     /// At least `|aᵢᵢ|`, by few parts in a million; infinite for a diagonal that is 0.
-    pub fn diagonal_at_most(&self) -> f64 {
+    pub fn diagonal_bound(&self) -> f64 {
         const SLACK: f64 = 1.000_001;
         SLACK / self.inverse_diagonal().abs()
     }
 
     /// The inverse of the diagonal as it is kept; 0 without one.
-    pub fn inverse_half(&self) -> u32 {
+    pub fn packed_inverse(&self) -> u32 {
         self.inverse
     }
 
@@ -86,7 +86,7 @@ impl Node {
     /// The upper half of `|r|`, ordered as `|r|` is.
     #[inline(always)]
     pub fn magnitude(&self) -> u32 {
-        upper_half::of(self.r) & !(1 << 31)
+        truncated::to_u32(self.r) & !(1 << 31)
     }
 }
 
@@ -96,19 +96,19 @@ pub(crate) struct Threshold(u32);
 
 impl Threshold {
     /// Of a positive normal number, rounded down by less than one part in a million.
-    pub fn of(value: f64) -> Self {
-        Self(upper_half::of(value))
+    pub fn new(value: f64) -> Self {
+        Self(truncated::to_u32(value))
     }
 
     pub fn value(self) -> f64 {
-        upper_half::value(self.0)
+        truncated::from_u32(self.0)
     }
 
     /// Whether `|r|` has reached it or is not a number. Without a jump: bit patterns without their sign are
     /// ordered as the numbers are, with NaN above infinity.
     #[inline(always)]
     pub fn is_reached_by(self, r: f64) -> bool {
-        upper_half::of(r) & !(1 << 31) >= self.0
+        truncated::to_u32(r) & !(1 << 31) >= self.0
     }
 }
 
@@ -117,9 +117,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_active_from_its_threshold_on_whatever_the_scale() {
+    fn row_is_active_at_threshold_for_any_scale() {
         for scale in [f64::MIN_POSITIVE, 1e-200, 0.3, 7.0, 1e300] {
-            let (mut node, threshold) = (Node::empty(), Threshold::of(scale));
+            let (mut node, threshold) = (Node::empty(), Threshold::new(scale));
             assert!(threshold.value() <= scale && threshold.value() > scale * (1.0 - 1e-6));
             for (r, expected) in [
                 (0.0, 0),
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn diagonals_of_every_scale_have_an_inverse_and_zero_has_none() {
+    fn only_zero_diagonal_has_no_inverse() {
         for diagonal in [f64::MAX, -3.0, 1e-300, f64::MIN_POSITIVE] {
             let mut node = Node::empty();
             node.set_diagonal(diagonal);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_leaves_the_column_as_it_is() {
+    fn overlay_flag_preserves_column_range() {
         let mut node = Node::empty();
         node.set_column(7..2_147_483_647);
         assert!(!node.is_overlaid());

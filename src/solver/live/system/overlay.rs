@@ -37,7 +37,7 @@ impl Overlay {
     }
 
     /// The value at a place, if it is held. O(log entries).
-    pub fn find(&self, row: u32, col: u32) -> Option<f64> {
+    pub fn get(&self, row: u32, col: u32) -> Option<f64> {
         self.rows.get(&(row, col)).copied()
     }
 
@@ -49,14 +49,14 @@ impl Overlay {
 
     /// Entries of a row, by column.
     pub fn row(&self, row: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
-        let places = (row as u32, 0)..=(row as u32, u32::MAX);
-        self.rows.range(places).map(|(&(row, col), &value)| OverlayEntry { row, col, value })
+        let range = (row as u32, 0)..=(row as u32, u32::MAX);
+        self.rows.range(range).map(|(&(row, col), &value)| OverlayEntry { row, col, value })
     }
 
     /// Entries of a column, by row.
     pub fn column(&self, col: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
-        let places = (col as u32, 0)..=(col as u32, u32::MAX);
-        self.columns.range(places).map(|(&(col, row), &value)| OverlayEntry { row, col, value })
+        let range = (col as u32, 0)..=(col as u32, u32::MAX);
+        self.columns.range(range).map(|(&(col, row), &value)| OverlayEntry { row, col, value })
     }
 
     pub fn memory_bytes(&self) -> usize {

@@ -6,23 +6,23 @@
 
 use crate::live::system::LiveSystem;
 use crate::live::system::slack::slack;
-use crate::types::probe::{Probed, look_at};
+use crate::types::probe::{RowProbe, probe_row};
 
 /// A kept residual is based on a measurement that may have rounded by as much as one of now; both may have
 /// been taken with another `x`, and the bound of a row is exact to a factor.
-const SLACKS: f64 = 4.0;
+const SLACK_FACTOR: f64 = 4.0;
 
 impl LiveSystem {
     /// Looks at a row. O(its entries); nothing changes.
-    pub fn probe(&self, row: usize) -> Probed {
+    pub fn probe(&self, row: usize) -> RowProbe {
         let entries = self.matrix.row(row).map(|(col, value)| (value, self.x(col as usize)));
-        let seen = look_at(row, self.rhs[row], entries);
-        let allowed = self.drift() + SLACKS * slack(seen.entries, seen.size);
-        Probed {
+        let probe = probe_row(row, self.rhs[row], entries);
+        let allowed = self.drift() + SLACK_FACTOR * slack(probe.entries, probe.magnitude);
+        RowProbe {
             // Not so where one of them is no number.
-            is_tracked: (self.residual(row) - seen.residual).abs() <= allowed,
+            is_tracked: (self.residual(row) - probe.residual).abs() <= allowed,
             is_intact: self.is_intact(row),
-            ..seen
+            ..probe
         }
     }
 }
@@ -34,117 +34,121 @@ mod tests {
 
     use super::*;
     use crate::gallery;
-    use crate::live::relax::relaxation_proof::{Ground, RelaxationProof};
+    use crate::live::relax::relaxation_proof::{ProofBasis, RelaxationProof};
     use crate::types::update::{Change, Update};
 
     const ORDER: usize = 2_000;
 
-    fn live() -> LiveSystem {
+    fn live_system() -> LiveSystem {
         let system = gallery::diagonally_dominant(ORDER, 10_000, 3).unwrap();
         LiveSystem::new(system, &[0.0; ORDER], 1e-9, 50_000).unwrap()
     }
 
-    fn suspicious(live: &LiveSystem) -> Vec<usize> {
-        let probes = (0..live.order()).map(|row| live.probe(row));
-        probes.filter(|probed| !(probed.is_tracked && probed.is_intact)).map(|p| p.row).collect()
+    fn faulty_rows(system: &LiveSystem) -> Vec<usize> {
+        let probes = (0..system.order()).map(|row| system.probe(row));
+        probes.filter(|probe| !(probe.is_tracked && probe.is_intact)).map(|p| p.row).collect()
     }
 
-    fn settle(live: &mut LiveSystem) {
-        let ground = Ground::HMatrix { margin: 1e-3 };
-        let relaxation_proof = RelaxationProof::new(ground, live.matrix().version()).unwrap();
-        live.relax(&relaxation_proof, 1 << 40).unwrap();
+    fn settle(system: &mut LiveSystem) {
+        let basis = ProofBasis::HMatrix { margin: 1e-3 };
+        let proof = RelaxationProof::new(basis, system.matrix().version()).unwrap();
+        system.relax(&proof, 1 << 40).unwrap();
     }
 
     /// Thousands of changes of every size, new entries and deletions, with relaxation in between.
     #[test]
-    fn nothing_that_was_done_rightly_is_suspicious() {
-        let mut live = live();
-        let mut draws = ChaCha8Rng::seed_from_u64(5);
+    fn valid_updates_cause_no_false_positives() {
+        let mut system = live_system();
+        let mut rng = ChaCha8Rng::seed_from_u64(5);
         for round in 0..40 {
             for _ in 0..100 {
-                let (row, col) = (draws.random_range(0..ORDER), draws.random_range(0..ORDER));
-                let mut delta = Update::default();
-                let size = 10f64.powi(draws.random_range(-9..9));
-                delta.edit_rhs(row, Change::Set(size * (draws.random::<f64>() - 0.5)), None);
+                let (row, col) = (rng.random_range(0..ORDER), rng.random_range(0..ORDER));
+                let mut update = Update::default();
+                let size = 10f64.powi(rng.random_range(-9..9));
+                update.edit_rhs(row, Change::Set(size * (rng.random::<f64>() - 0.5)), None);
                 // Small beside the diagonal, so that it stays dominant.
-                let value = if draws.random() { 1e-4 * draws.random::<f64>() } else { 0.0 };
+                let value = if rng.random() { 1e-4 * rng.random::<f64>() } else { 0.0 };
                 if row != col {
-                    delta.edit_entry(row, col, Change::Set(value), None);
+                    update.edit_entry(row, col, Change::Set(value), None);
                 }
-                live.apply(&delta).unwrap();
+                system.apply(&update).unwrap();
             }
             if round % 2 == 0 {
-                settle(&mut live);
+                settle(&mut system);
             }
             if round % 10 == 0 {
-                live.merge();
+                system.merge();
             }
-            assert_eq!(suspicious(&live), [0; 0], "round {round}");
+            assert_eq!(faulty_rows(&system), [0; 0], "round {round}");
         }
     }
 
     #[test]
-    fn an_x_that_was_altered_is_seen_in_every_row_that_it_enters() {
-        let mut live = live();
-        settle(&mut live);
-        let mut rows: Vec<usize> = live.matrix().column(700).map(|(row, _)| row as usize).collect();
-        live.nodes[700].x += 1e-6;
+    fn corrupted_x_is_detected_in_every_dependent_row() {
+        let mut system = live_system();
+        settle(&mut system);
+        let mut rows: Vec<usize> =
+            system.matrix().column(700).map(|(row, _)| row as usize).collect();
+        system.nodes[700].x += 1e-6;
         rows.sort_unstable();
-        assert_eq!(suspicious(&live), rows);
+        assert_eq!(faulty_rows(&system), rows);
         // A measurement makes it what it is: an x that is off by a little more, and says so.
-        live.measure();
-        assert_eq!(suspicious(&live), [0; 0]);
-        assert!(!live.is_settled());
+        system.measure();
+        assert_eq!(faulty_rows(&system), [0; 0]);
+        assert!(!system.is_settled());
     }
 
     #[test]
-    fn a_matrix_that_was_altered_is_seen_even_after_its_residual_was_measured() {
-        for by in [f64::EPSILON, 1e-3, -2.0] {
-            let mut live = live();
-            let (col, value) = live.matrix().row(31).nth(1).unwrap();
-            let (slot, _) = live.matrix.locate(31, col as usize);
-            live.matrix.set(31, col as usize, slot, value * (1.0 + by));
-            live.measure();
-            settle(&mut live);
-            assert_eq!(suspicious(&live), [31]);
+    fn corrupted_matrix_is_detected_after_measurement() {
+        for factor in [f64::EPSILON, 1e-3, -2.0] {
+            let mut system = live_system();
+            let (col, value) = system.matrix().row(31).nth(1).unwrap();
+            let (slot, _) = system.matrix.locate(31, col as usize);
+            system.matrix.set(31, col as usize, slot, value * (1.0 + factor));
+            system.measure();
+            settle(&mut system);
+            assert_eq!(faulty_rows(&system), [31]);
         }
     }
 
     #[test]
-    fn a_change_that_was_accepted_and_not_stored_is_seen() {
-        let mut live = live();
-        let (old, row) = (live.rhs()[8], 8);
-        let mut delta = Update::default();
-        delta.edit_rhs(row, Change::Set(old + 1.0), None);
-        live.apply(&delta).unwrap();
-        live.rhs[row] = old;
-        live.measure();
-        settle(&mut live);
-        assert_eq!(suspicious(&live), [row]);
+    fn lost_update_is_detected() {
+        let mut system = live_system();
+        let (old, row) = (system.rhs()[8], 8);
+        let mut update = Update::default();
+        update.edit_rhs(row, Change::Set(old + 1.0), None);
+        system.apply(&update).unwrap();
+        system.rhs[row] = old;
+        system.measure();
+        settle(&mut system);
+        assert_eq!(faulty_rows(&system), [row]);
     }
 
     /// `1 − C(n − m, k) / C(n, k)` for `m` rows that show it, `k` rows drawn out of `n`.
     #[test]
-    fn what_is_altered_is_met_as_often_as_the_formula_has_it() {
-        let mut live = live();
-        settle(&mut live);
-        live.nodes[700].x += 1e-6;
-        let (slot, value) = live.matrix.locate(31, 31);
-        live.matrix.set(31, 31, slot, value * (1.0 + 1e-9));
-        let shown = suspicious(&live).len();
-        let mut draws = ChaCha8Rng::seed_from_u64(8);
+    fn detection_rate_matches_hypergeometric_formula() {
+        let mut system = live_system();
+        settle(&mut system);
+        system.nodes[700].x += 1e-6;
+        let (slot, value) = system.matrix.locate(31, 31);
+        system.matrix.set(31, 31, slot, value * (1.0 + 1e-9));
+        let faulty = faulty_rows(&system).len();
+        let mut rng = ChaCha8Rng::seed_from_u64(8);
         for rows in [20, 100, 400] {
-            let met = (0..4_000).filter(|_| {
-                let drawn = rand::seq::index::sample(&mut draws, ORDER, rows);
-                let mut probed = drawn.iter().map(|row| live.probe(row));
-                probed.any(|probed| !(probed.is_tracked && probed.is_intact))
+            let detected = (0..4_000).filter(|_| {
+                let sample = rand::seq::index::sample(&mut rng, ORDER, rows);
+                let mut probe = sample.iter().map(|row| system.probe(row));
+                probe.any(|probe| !(probe.is_tracked && probe.is_intact))
             });
-            let found = met.count() as f64 / 4_000.0;
-            let missed = (0..shown).map(|j| (ORDER - rows - j) as f64 / (ORDER - j) as f64);
+            let found = detected.count() as f64 / 4_000.0;
+            let missed = (0..faulty).map(|j| (ORDER - rows - j) as f64 / (ORDER - j) as f64);
             let expected = 1.0 - missed.product::<f64>();
             // Five standard deviations of as many draws.
-            let off = 5.0 * (expected * (1.0 - expected) / 4_000.0).sqrt();
-            assert!((found - expected).abs() <= off, "{rows} rows: {found}, by formula {expected}");
+            let tolerance = 5.0 * (expected * (1.0 - expected) / 4_000.0).sqrt();
+            assert!(
+                (found - expected).abs() <= tolerance,
+                "{rows} rows: {found}, by formula {expected}"
+            );
         }
     }
 }

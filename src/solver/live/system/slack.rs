@@ -5,7 +5,7 @@ use crate::live::system::LiveSystem;
 use crate::sparse::kernel::{error_free, fold_chunks};
 
 /// A backward stable solve leaves residuals of at most this many times the rounding error of computing them.
-const STABLE_SLACKS: f64 = 8.0;
+const STABILITY_FACTOR: f64 = 8.0;
 
 /// At least what rounding of `b − A x` can come to in a row of so many products that sum up to `size` in
 /// magnitude, `b` included.
@@ -21,7 +21,7 @@ impl LiveSystem {
     pub(crate) fn measurement_slacks(&self, x: &[f64]) -> Vec<f64> {
         let mut slacks = vec![0.0; self.order()];
         let (rows, rhs) = (self.matrix.stored_rows(), self.rhs());
-        let of_row = |row: usize| {
+        let row_value = |row: usize| {
             let (cols, values) = rows.row(row);
             let products = cols.iter().zip(values).map(|(col, value)| value * x[*col as usize]);
             let size: f64 = products.map(f64::abs).sum();
@@ -31,8 +31,11 @@ impl LiveSystem {
                 false => self.measurement_slack(row),
             }
         };
-        fold_chunks::<0>(&mut slacks, rows.values.len(), |start, part| {
-            part.iter_mut().enumerate().for_each(|(offset, slack)| *slack = of_row(start + offset));
+        fold_chunks::<0>(&mut slacks, rows.values.len(), |start, chunk| {
+            chunk
+                .iter_mut()
+                .enumerate()
+                .for_each(|(offset, slack)| *slack = row_value(start + offset));
             []
         });
         for entry in self.matrix.overlay().entries() {
@@ -45,16 +48,16 @@ impl LiveSystem {
     /// roundoff. O(nnz + n).
     pub(crate) fn is_backward_stable(&self, x: &[f64]) -> bool {
         let slacks = self.measurement_slacks(x);
-        self.nodes.iter().zip(slacks).all(|(node, slack)| node.r.abs() <= STABLE_SLACKS * slack)
+        self.nodes.iter().zip(slacks).all(|(node, slack)| node.r.abs() <= STABILITY_FACTOR * slack)
     }
 
     /// Computes `b − A x` in twice the working precision. O(nnz + n).
     pub(crate) fn accurate_residual(&self, x: &[f64]) -> Vec<f64> {
-        let of_row = |(row, b): (usize, &f64)| {
+        let row_value = |(row, b): (usize, &f64)| {
             let terms = self.matrix.row(row).map(|(col, value)| (value, x[col as usize]));
             error_free::subtract_products(*b, terms)
         };
-        self.rhs().iter().enumerate().map(of_row).collect()
+        self.rhs().iter().enumerate().map(row_value).collect()
     }
 
     /// The rounding error of measuring one row. O(entries of the row).
@@ -78,16 +81,16 @@ mod tests {
 
     /// Of rows at once and of one row alone, over stored and new entries, and where `x` is 0.
     #[test]
-    fn slacks_of_all_rows_are_those_of_each_and_cover_what_rounding_does() {
+    fn bulk_slacks_match_per_row_slacks_and_cover_rounding() {
         let n = 5_000;
         let system = gallery::diagonally_dominant(n, 25_000, 3).unwrap();
         let x: Vec<f64> = (0..n).map(|row| ((row % 7) as f64 - 3.0) / 4.0).collect();
         let threshold = 1e-8;
         let mut live = LiveSystem::new(system, &x, threshold, 50_000).unwrap();
-        let mut delta = Update::default();
-        delta.edit_entry(17, 4_000, Change::Set(0.25), None);
-        delta.edit_entry(4_999, 1, Change::Set(-0.5), None);
-        live.apply(&delta).unwrap();
+        let mut update = Update::default();
+        update.edit_entry(17, 4_000, Change::Set(0.25), None);
+        update.edit_entry(4_999, 1, Change::Set(-0.5), None);
+        live.apply(&update).unwrap();
         let slacks = live.measurement_slacks(&live.copy_x());
         for (row, slack) in slacks.iter().enumerate() {
             let one = live.measurement_slack(row);
@@ -102,9 +105,9 @@ mod tests {
                 let quarters = i128::from(col % 7) - 3;
                 sum -= exact(value) * quarters / 4;
             }
-            let kept = live.residual(row);
-            let off = (exact(kept) - sum).abs() as f64 / 2.0_f64.powi(80);
-            assert!(off <= *slack + live.drift(), "row {row}: {off:e} beyond {slack:e}");
+            let tracked = live.residual(row);
+            let error = (exact(tracked) - sum).abs() as f64 / 2.0_f64.powi(80);
+            assert!(error <= *slack + live.drift(), "row {row}: {error:e} beyond {slack:e}");
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::live::system::matrix::LiveMatrix;
 const LANES: usize = 8;
 
 /// More rows than this are not numbered by 16 bits.
-const ORDER_MAX: usize = (1 << 16) - LANES;
+const MAX_ORDER: usize = (1 << 16) - LANES;
 
 /// One number for each row of a block.
 type Lanes = [f32; LANES];
@@ -20,7 +20,7 @@ type Lanes = [f32; LANES];
 #[derive(Debug, Clone)]
 pub(crate) struct SlicedRows {
     /// Where each row of `A` lies.
-    places: Vec<u16>,
+    positions: Vec<u16>,
     /// `aᵢᵢ` of every place; 1 where no row lies.
     diagonals: Vec<Lanes>,
     /// Blocks in their order, by the entries of a row.
@@ -40,17 +40,17 @@ struct Run {
 #[repr(C)]
 struct Slice {
     values: Lanes,
-    places: [u16; LANES],
+    positions: [u16; LANES],
 }
 
-const EMPTY: Slice = Slice { values: [0.0; LANES], places: [0; LANES] };
+const EMPTY: Slice = Slice { values: [0.0; LANES], positions: [0; LANES] };
 
 impl SlicedRows {
     /// Of `A` as it is, or none where it has too many rows, a row without a diagonal, or rows whose lengths make the
     /// copy mostly padding. O(nnz + n log n).
-    pub fn of(matrix: &LiveMatrix) -> Option<Self> {
+    pub fn new(matrix: &LiveMatrix) -> Option<Self> {
         let order = matrix.order();
-        if order > ORDER_MAX {
+        if order > MAX_ORDER {
             return None;
         }
         let mut rows: Vec<(u32, u32)> =
@@ -75,28 +75,28 @@ impl SlicedRows {
         if slices * LANES > 2 * matrix.nonzeros() {
             return None;
         }
-        let mut places = vec![0; order];
+        let mut positions = vec![0; order];
         let mut start = 0;
         for run in &runs {
             // Rows that follow each other lie in blocks that do, so that one is relaxed after the other.
-            for at in 0..run.blocks * LANES {
-                let place = start + at % run.blocks * LANES + at / run.blocks;
-                if let Some(row) = (start + at).checked_sub(missing) {
-                    places[rows[row].1 as usize] = place as u16;
+            for index in 0..run.blocks * LANES {
+                let position = start + index % run.blocks * LANES + index / run.blocks;
+                if let Some(row) = (start + index).checked_sub(missing) {
+                    positions[rows[row].1 as usize] = position as u16;
                 }
             }
             start += run.blocks * LANES;
         }
         let diagonals = vec![[1.0; LANES]; blocks];
-        let mut sliced = Self { places, diagonals, runs, entries: vec![EMPTY; slices] };
-        (0..order).all(|row| sliced.take_over(matrix, row)).then_some(sliced)
+        let mut sliced = Self { positions, diagonals, runs, entries: vec![EMPTY; slices] };
+        (0..order).all(|row| sliced.update_row(matrix, row)).then_some(sliced)
     }
 
     /// Makes a row what it is in `A`; false where it does not fit any more, or has no diagonal. O(its entries +
     /// different lengths).
-    pub fn take_over(&mut self, matrix: &LiveMatrix, row: usize) -> bool {
-        let place = usize::from(self.places[row]);
-        let (block, lane) = (place / LANES, place % LANES);
+    pub fn update_row(&mut self, matrix: &LiveMatrix, row: usize) -> bool {
+        let position = usize::from(self.positions[row]);
+        let (block, lane) = (position / LANES, position % LANES);
         let (mut before, mut start, mut length) = (0, 0, 0);
         for run in &self.runs {
             length = run.length;
@@ -116,7 +116,7 @@ impl SlicedRows {
         for (col, value) in matrix.row(row).filter(|(col, _)| *col as usize != row) {
             let Some(slice) = slices.next() else { return false };
             slice.values[lane] = value as f32 / diagonal;
-            slice.places[lane] = self.places[col as usize];
+            slice.positions[lane] = self.positions[col as usize];
         }
         slices.for_each(|slice| slice.values[lane] = 0.0);
         true
@@ -124,11 +124,11 @@ impl SlicedRows {
 
     /// n.
     pub fn order(&self) -> usize {
-        self.places.len()
+        self.positions.len()
     }
 
     pub fn memory_bytes(&self) -> usize {
-        self.places.capacity() * size_of::<u16>()
+        self.positions.capacity() * size_of::<u16>()
             + self.diagonals.capacity() * size_of::<Lanes>()
             + self.runs.capacity() * size_of::<Run>()
             + self.entries.capacity() * size_of::<Slice>()
@@ -137,18 +137,18 @@ impl SlicedRows {
 
 /// Room for one correction at a time, which is made again and again.
 #[derive(Debug, Default)]
-pub(crate) struct CorrectionRoom {
-    wanted: Vec<Lanes>,
-    found: Vec<f32>,
+pub(crate) struct CorrectionWorkspace {
+    rhs: Vec<Lanes>,
+    solution: Vec<f32>,
 }
 
 /// A correction on its way: `e` in `A e = r`.
 pub(crate) struct SlicedCorrection<'a> {
     rows: &'a SlicedRows,
     /// `rᵢ / aᵢᵢ` of every place.
-    wanted: &'a [Lanes],
+    rhs: &'a [Lanes],
     /// `e` of every place.
-    found: &'a mut [f32],
+    solution: &'a mut [f32],
     /// `‖r‖₂`.
     pub norm: f64,
 }
@@ -156,38 +156,38 @@ pub(crate) struct SlicedCorrection<'a> {
 impl<'a> SlicedCorrection<'a> {
     /// Of a residual, in units that make it and its correction numbers of single precision. Begins with `e = r / aᵢᵢ`: a
     /// sweep from `e = 0` would do little more. O(n).
-    pub fn of(
+    pub fn new(
         rows: &'a SlicedRows,
-        room: &'a mut CorrectionRoom,
+        workspace: &'a mut CorrectionWorkspace,
         residual: impl Iterator<Item = f64>,
     ) -> Self {
-        let CorrectionRoom { wanted, found } = room;
-        wanted.clear();
-        wanted.resize(rows.diagonals.len(), [0.0; LANES]);
-        let places = wanted.as_flattened_mut();
-        for (place, residual) in rows.places.iter().zip(residual) {
-            places[usize::from(*place)] = residual as f32;
+        let CorrectionWorkspace { rhs, solution } = workspace;
+        rhs.clear();
+        rhs.resize(rows.diagonals.len(), [0.0; LANES]);
+        let positions = rhs.as_flattened_mut();
+        for (position, residual) in rows.positions.iter().zip(residual) {
+            positions[usize::from(*position)] = residual as f32;
         }
         let mut square = [0.0; LANES];
-        for (wanted, diagonals) in wanted.iter_mut().zip(&rows.diagonals) {
-            add_squares(&mut square, wanted);
-            wanted.iter_mut().zip(diagonals).for_each(|(wanted, diagonal)| *wanted /= diagonal);
+        for (rhs, diagonals) in rhs.iter_mut().zip(&rows.diagonals) {
+            add_squares(&mut square, rhs);
+            rhs.iter_mut().zip(diagonals).for_each(|(rhs, diagonal)| *rhs /= diagonal);
         }
-        found.clear();
-        found.extend_from_slice(wanted.as_flattened());
-        Self { rows, wanted, found, norm: norm_of(&square) }
+        solution.clear();
+        solution.extend_from_slice(rhs.as_flattened());
+        Self { rows, rhs, solution, norm: norm_from_squares(&square) }
     }
 
     /// One sweep of Gauss-Seidel, the rows of a block at once; returns the norm of the residual that it met, each row
     /// just before it was relaxed. O(nnz).
     pub fn sweep(&mut self) -> f64 {
-        self.sweep_and(|_| {})
+        self.sweep_with(|_| {})
     }
 
     /// The same, with something to be done beside each slice, of which there are about nnz / 8.
-    pub fn sweep_and(&mut self, beside: impl Fn(usize)) -> f64 {
-        let Self { rows, wanted, found, .. } = self;
-        assert!(found.len() == LANES * wanted.len() && wanted.len() == rows.diagonals.len());
+    pub fn sweep_with(&mut self, per_slice: impl Fn(usize)) -> f64 {
+        let Self { rows, rhs, solution, .. } = self;
+        assert!(solution.len() == LANES * rhs.len() && rhs.len() == rows.diagonals.len());
         let mut square = [0.0; LANES];
         let mut entries = rows.entries.as_slice();
         let mut slices_seen = 0;
@@ -195,27 +195,29 @@ impl<'a> SlicedCorrection<'a> {
         for (block, length) in lengths.enumerate() {
             let (slices, rest) = entries.split_at(length);
             entries = rest;
-            let mut now = wanted[block];
+            let mut current = rhs[block];
             for slice in slices {
-                beside(slices_seen);
+                per_slice(slices_seen);
                 slices_seen += 1;
-                let of_lanes = now.iter_mut().zip(&slice.values).zip(&slice.places);
-                for ((now, value), place) in of_lanes {
+                let lanes = current.iter_mut().zip(&slice.values).zip(&slice.positions);
+                for ((current, value), position) in lanes {
                     // SAFETY: places are those of rows, for which there is an entry each.
-                    *now -= value * unsafe { *found.get_unchecked(usize::from(*place)) };
+                    *current -= value * unsafe { *solution.get_unchecked(usize::from(*position)) };
                 }
             }
-            let found = &mut found.as_chunks_mut::<LANES>().0[block];
-            let (before, diagonals) = (std::mem::replace(found, now), &rows.diagonals[block]);
-            let met = std::array::from_fn(|lane| (now[lane] - before[lane]) * diagonals[lane]);
-            add_squares(&mut square, &met);
+            let solution = &mut solution.as_chunks_mut::<LANES>().0[block];
+            let (before, diagonals) =
+                (std::mem::replace(solution, current), &rows.diagonals[block]);
+            let residual =
+                std::array::from_fn(|lane| (current[lane] - before[lane]) * diagonals[lane]);
+            add_squares(&mut square, &residual);
         }
-        norm_of(&square)
+        norm_from_squares(&square)
     }
 
     /// `e` for every row of `A`, in order.
-    pub fn found(&self) -> impl Iterator<Item = f64> + '_ {
-        self.rows.places.iter().map(|place| f64::from(self.found[usize::from(*place)]))
+    pub fn solution(&self) -> impl Iterator<Item = f64> + '_ {
+        self.rows.positions.iter().map(|position| f64::from(self.solution[usize::from(*position)]))
     }
 }
 
@@ -228,19 +230,19 @@ fn add_squares(sums: &mut Lanes, numbers: &Lanes) {
 /// Apart, because inside a loop's function the order of this sum keeps the lanes from being added side by side: 6 % of
 /// a sweep.
 #[inline(never)]
-fn norm_of(squares: &Lanes) -> f64 {
+fn norm_from_squares(squares: &Lanes) -> f64 {
     squares.iter().map(|square| f64::from(*square)).sum::<f64>().sqrt()
 }
 
 /// Requests before the first copy is made. A single run would not repay its cost.
-const ASKS: u32 = 2;
+const INITIAL_BACKOFF: u32 = 2;
 
 /// What there is of the copy.
 #[derive(Debug, Clone)]
 pub(crate) enum SlicedCopy {
     /// It is made for who asks after so many others.
-    Absent { asks: u32 },
-    Made {
+    Absent { countdown: u32 },
+    Built {
         rows: Box<SlicedRows>,
         /// Rows whose entries have changed since.
         changed: Vec<u32>,
@@ -248,23 +250,23 @@ pub(crate) enum SlicedCopy {
 }
 
 impl SlicedCopy {
-    pub const NONE: Self = Self::Absent { asks: ASKS };
+    pub const NONE: Self = Self::Absent { countdown: INITIAL_BACKOFF };
 
     /// An entry of a row has another value, or is new. O(1).
     pub fn row_changed(&mut self, row: usize) {
         match self {
-            Self::Made { rows, changed } if changed.len() < rows.order() => {
+            Self::Built { rows, changed } if changed.len() < rows.order() => {
                 changed.push(row as u32);
             }
             // Making it afresh takes less.
-            Self::Made { .. } => *self = Self::Absent { asks: 0 },
+            Self::Built { .. } => *self = Self::Absent { countdown: 0 },
             Self::Absent { .. } => {}
         }
     }
 
     pub fn memory_bytes(&self) -> usize {
         match self {
-            Self::Made { rows, changed } => {
+            Self::Built { rows, changed } => {
                 rows.memory_bytes() + changed.capacity() * size_of::<u32>()
             }
             Self::Absent { .. } => 0,
@@ -283,42 +285,43 @@ mod tests {
     use crate::sparse::system::LinearSystem;
     use crate::types::update::{Change, Update};
 
-    fn live(system: LinearSystem) -> LiveSystem {
+    fn live_system(system: LinearSystem) -> LiveSystem {
         let zeros = vec![0.0; system.order()];
         LiveSystem::new(system, &zeros, 1e-9, 1 << 20).unwrap()
     }
 
     /// `‖r − A e‖ / ‖r‖` after so many sweeps, and what the last of them says to have met, over ‖r‖.
-    fn left_by(rows: &SlicedRows, live: &LiveSystem, sweeps: usize) -> (f64, f64) {
-        let (wanted, mut room) = (live.rhs(), CorrectionRoom::default());
-        let mut correction = SlicedCorrection::of(rows, &mut room, wanted.iter().copied());
-        let met = (0..sweeps).map(|_| correction.sweep()).last().unwrap();
-        let found: Vec<f64> = correction.found().collect();
-        let mut product = vec![0.0; found.len()];
-        live.matrix().product(&found, &mut product);
-        let left: Vec<f64> = wanted.iter().zip(&product).map(|(r, ae)| r - ae).collect();
-        let norm = kernel::norm2(wanted);
-        (kernel::norm2(&left) / norm, met / norm)
+    fn relative_residuals(rows: &SlicedRows, system: &LiveSystem, sweeps: usize) -> (f64, f64) {
+        let (rhs, mut workspace) = (system.rhs(), CorrectionWorkspace::default());
+        let mut correction = SlicedCorrection::new(rows, &mut workspace, rhs.iter().copied());
+        let reported = (0..sweeps).map(|_| correction.sweep()).last().unwrap();
+        let solution: Vec<f64> = correction.solution().collect();
+        let mut product = vec![0.0; solution.len()];
+        system.matrix().product(&solution, &mut product);
+        let residual: Vec<f64> = rhs.iter().zip(&product).map(|(r, ae)| r - ae).collect();
+        let norm = kernel::norm2(rhs);
+        (kernel::norm2(&residual) / norm, reported / norm)
     }
 
     /// `‖b − A e‖ / ‖ |b| + |A| |e| ‖` of what sweeps end with. A row of the gallery loses a part in 20 of its error at
     /// least in each.
-    fn backward_error(rows: &SlicedRows, live: &LiveSystem) -> f64 {
-        let mut room = CorrectionRoom::default();
-        let mut correction = SlicedCorrection::of(rows, &mut room, live.rhs().iter().copied());
+    fn backward_error(rows: &SlicedRows, system: &LiveSystem) -> f64 {
+        let mut workspace = CorrectionWorkspace::default();
+        let mut correction =
+            SlicedCorrection::new(rows, &mut workspace, system.rhs().iter().copied());
         for _ in 0..400 {
             correction.sweep();
         }
-        let e: Vec<f64> = correction.found().collect();
-        let (mut left, mut size) = (0.0, 0.0);
-        for (row, b) in live.rhs().iter().enumerate() {
-            let terms = live.matrix().row(row).map(|(col, value)| value * e[col as usize]);
+        let e: Vec<f64> = correction.solution().collect();
+        let (mut residual, mut size) = (0.0, 0.0);
+        for (row, b) in system.rhs().iter().enumerate() {
+            let terms = system.matrix().row(row).map(|(col, value)| value * e[col as usize]);
             let (sum, sizes) =
                 terms.fold((0.0, b.abs()), |(a, b), term| (a + term, b + term.abs()));
-            left += (b - sum).powi(2);
+            residual += (b - sum).powi(2);
             size += sizes.powi(2);
         }
-        (left / size).sqrt()
+        (residual / size).sqrt()
     }
 
     proptest! {
@@ -330,62 +333,65 @@ mod tests {
             order in 1_usize..200,
             per_row in 1_usize..9,
             seed in 0..u64::MAX,
-            places in prop::collection::vec((0_usize..200, 0_usize..8), 0..20),
+            positions in prop::collection::vec((0_usize..200, 0_usize..8), 0..20),
         ) {
             let entries = (order * per_row).min(order * order);
-            let mut live = live(gallery::diagonally_dominant(order, entries, seed).unwrap());
-            let Some(mut rows) = SlicedRows::of(live.matrix()) else {
+            let mut system = live_system(gallery::diagonally_dominant(order, entries, seed).unwrap());
+            let Some(mut rows) = SlicedRows::new(system.matrix()) else {
                 // Only where few rows make padding of most.
                 prop_assert!(order < 100, "{order} rows of {per_row}");
                 return Ok(());
             };
             let unit = f64::from(f32::EPSILON);
-            prop_assert!(backward_error(&rows, &live) < 4.0 * unit);
-            for (row, at) in places {
+            prop_assert!(backward_error(&rows, &system) < 4.0 * unit);
+            for (row, index) in positions {
                 let row = row % order;
-                let held: Vec<(u32, f64)> = live.matrix().row(row).collect();
-                let (col, value) = held[at % held.len()];
-                let mut delta = Update::default();
+                let stored: Vec<(u32, f64)> = system.matrix().row(row).collect();
+                let (col, value) = stored[index % stored.len()];
+                let mut update = Update::default();
                 // Dominant before, dominant after.
                 let by = if col as usize == row { 1.5 } else { -0.5 };
-                delta.edit_entry(row, col as usize, Change::Set(by * value), None);
-                live.apply(&delta).unwrap();
-                prop_assert!(rows.take_over(live.matrix(), row));
+                update.edit_entry(row, col as usize, Change::Set(by * value), None);
+                system.apply(&update).unwrap();
+                prop_assert!(rows.update_row(system.matrix(), row));
             }
-            prop_assert!(backward_error(&rows, &live) < 4.0 * unit, "after changes");
+            prop_assert!(backward_error(&rows, &system) < 4.0 * unit, "after changes");
         }
     }
 
     #[test]
-    fn a_sweep_tells_what_it_met() {
-        let live = live(gallery::diagonally_dominant(1_000, 5_000, 3).unwrap());
-        let rows = SlicedRows::of(live.matrix()).unwrap();
+    fn sweep_reports_residual_norm() {
+        let system = live_system(gallery::diagonally_dominant(1_000, 5_000, 3).unwrap());
+        let rows = SlicedRows::new(system.matrix()).unwrap();
         for sweeps in 1..6 {
-            let (left, _) = left_by(&rows, &live, sweeps);
-            let (_, met) = left_by(&rows, &live, sweeps + 1);
-            assert!(0.2 * left < met && met < 2.0 * left, "{sweeps}: {left:e}, then {met:e}");
+            let (residual, _) = relative_residuals(&rows, &system, sweeps);
+            let (_, reported) = relative_residuals(&rows, &system, sweeps + 1);
+            assert!(
+                0.2 * residual < reported && reported < 2.0 * residual,
+                "{sweeps}: {residual:e}, then {reported:e}"
+            );
         }
     }
 
     /// Rows that follow each other are relaxed one after the other, but where lanes begin and lengths change.
     #[test]
-    fn neighbours_do_not_lie_in_one_block() {
-        let live = live(gallery::poisson_2d(40, 3).unwrap());
-        let rows = SlicedRows::of(live.matrix()).unwrap();
-        let block = |row: usize| usize::from(rows.places[row]) / LANES;
+    fn adjacent_rows_are_in_different_blocks() {
+        let system = live_system(gallery::poisson_2d(40, 3).unwrap());
+        let rows = SlicedRows::new(system.matrix()).unwrap();
+        let block = |row: usize| usize::from(rows.positions[row]) / LANES;
         let together = (1..1_600).filter(|row| block(*row) == block(row - 1)).count();
         assert!(together <= 3 * LANES, "{together}");
     }
 
     #[test]
-    fn a_row_that_has_grown_out_of_its_place_is_refused_and_so_is_one_without_a_diagonal() {
-        let mut live = live(gallery::diagonally_dominant(100, 500, 3).unwrap());
-        let mut rows = SlicedRows::of(live.matrix()).unwrap();
-        let mut delta = Update::default();
-        (0..99).for_each(|col| delta.edit_entry(7, col, Change::Set(1e-9), None));
-        delta.edit_entry(8, 8, Change::Set(0.0), None);
-        live.apply(&delta).unwrap();
-        assert!(!rows.take_over(live.matrix(), 7) && !rows.take_over(live.matrix(), 8));
-        assert!(SlicedRows::of(live.matrix()).is_none());
+    fn oversized_row_and_zero_diagonal_are_rejected() {
+        let mut system = live_system(gallery::diagonally_dominant(100, 500, 3).unwrap());
+        let mut rows = SlicedRows::new(system.matrix()).unwrap();
+        let mut update = Update::default();
+        (0..99).for_each(|col| update.edit_entry(7, col, Change::Set(1e-9), None));
+        update.edit_entry(8, 8, Change::Set(0.0), None);
+        system.apply(&update).unwrap();
+        assert!(!rows.update_row(system.matrix(), 7) && !rows.update_row(system.matrix(), 8));
+        assert!(SlicedRows::new(system.matrix()).is_none());
     }
 }

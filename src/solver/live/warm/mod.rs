@@ -1,36 +1,36 @@
 //! The warm method of a live system: the one that the solve ended with, its preconditioner or factor
 //! kept. Owns which method that is, what it is foreseen to take, and its runs (from one kept state to
-//! the next); how a run ends is `run_end`'s, set-ups in the background are `renewal`'s.
+//! the next); how a run ends is `completion`'s, set-ups in the background are `renewal`'s.
 
-mod choosing;
-pub(crate) mod iteration_run;
-mod renewal;
-mod run_end;
-pub(crate) mod standing;
+mod completion;
+pub(crate) mod matrix_class;
+mod rebuild;
+pub(crate) mod run;
+mod selection;
+pub(crate) mod staleness;
 pub(crate) mod start_snapshot;
-pub(crate) mod wear;
 
 use crate::analysis::Analysis;
 use crate::cold::{Handover, Selection};
-use crate::live::report::{LiveEnd, LiveStop, LiveWork, SetUpKind};
+use crate::live::report::{SetupKind, StrategyError, WorkEnd, WorkReport};
 use crate::live::system::{EntryChange, LiveSystem};
-use crate::live::warm::iteration_run::{IterationRun, RunEnd};
-use crate::live::warm::standing::{Class, Standing};
-use crate::live::warm::wear::Wear;
+use crate::live::warm::matrix_class::{ClassTracker, MatrixClass};
+use crate::live::warm::run::{IterationRun, RunOutcome};
+use crate::live::warm::staleness::Staleness;
 use crate::method::Method;
-use crate::method::choice::Choice;
+use crate::method::choice::MethodChoice;
 use crate::method::snapshot::Snapshot;
-use crate::preconditioner::Diagonals;
-use crate::sparse::iterate::{Advance, Problem};
+use crate::preconditioner::DirtyDiagonal;
+use crate::sparse::iterate::{MethodStep, Problem};
 use crate::types::cancel::CancelToken;
 use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{StopReason, Work};
 
-pub(crate) use choosing::{AnalysisParts, AnalysisTask};
+pub(crate) use selection::{AnalysisResult, AnalysisTask};
 
 /// How small the residual norm must become, and how small it should.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Aim {
+pub(crate) struct WarmGoal {
     /// `tolerance · ‖b‖₂`.
     pub threshold: f64,
     /// Below the threshold, so that few rows stay above theirs and small changes need no work.
@@ -38,74 +38,78 @@ pub(crate) struct Aim {
     /// The version of the system that it is for.
     pub version: u64,
     /// What is being set up elsewhere meanwhile.
-    pub pending: Option<SetUpKind>,
+    pub pending: Option<SetupKind>,
 }
 
 /// The method in force, and what stands ready behind it.
 #[derive(Debug)]
-pub(crate) struct Iteration {
-    choice: Choice,
+pub(crate) struct WarmMethod {
+    choice: MethodChoice,
     /// What the candidates were chosen for.
-    class: Class,
+    class: MatrixClass,
     /// Entries of `A` that have changed since then.
     changed_since_analysis: u64,
     /// The next analysis is not to be made apart: the last one did not come home, or too late.
-    analyses_here: bool,
+    analyze_in_foreground: bool,
     method: Method,
     /// What is to take its place, set up in part. The rest is of the same snapshot: an ordering is of one pattern.
-    begun: Option<(Box<Method>, Box<Snapshot>)>,
+    partial_setup: Option<(Box<Method>, Box<Snapshot>)>,
     /// Counts candidates taken, so that what was set up for another one is known.
     generation: u64,
-    wear: Wear,
+    staleness: Staleness,
     /// What a set-up that is no more than a diagonal has to follow.
-    diagonals: Diagonals,
+    diagonals: DirtyDiagonal,
     run: Option<IterationRun>,
     /// Over all methods, the solve included.
     iteration: u64,
     /// Since the last change or arrival.
-    iterations_since: u64,
+    recent_iterations: u64,
     /// Nothing is left to try before the next change.
-    stop: Option<LiveStop>,
-    unwanted: CancelToken,
+    stop: Option<StrategyError>,
+    cancel: CancelToken,
 }
 
 /// The parts of a solve that are not the method's.
-pub(crate) struct Rest {
+pub(crate) struct SystemParts {
     pub system: crate::sparse::system::LinearSystem,
     pub analysis: Analysis,
     pub x: Vec<f64>,
 }
 
-impl Iteration {
-    pub fn of(handover: Handover) -> (Self, Rest) {
+impl WarmMethod {
+    pub fn from_handover(handover: Handover) -> (Self, SystemParts) {
         let Handover {
             system,
             analysis,
             choice,
             method,
-            is_set_up_out: _,
+            is_awaiting_setup: _,
             generation,
             x,
             iteration,
-            unwanted,
+            cancel,
         } = handover;
         let iteration = Self {
-            class: Standing::of(&analysis).class(),
-            analyses_here: false,
+            class: ClassTracker::new(&analysis).class(),
+            analyze_in_foreground: false,
             changed_since_analysis: 0,
-            wear: Wear::after(&choice.candidate, iteration, choice.options.tolerance),
-            diagonals: Diagonals::none(),
-            begun: None,
+            staleness: Staleness::after_solve(
+                &choice.candidate,
+                iteration,
+                choice.options.tolerance,
+            ),
+            diagonals: DirtyDiagonal::empty(),
+            partial_setup: None,
             generation,
             run: None,
-            iterations_since: 0,
+            recent_iterations: 0,
             stop: None,
             choice,
             method,
             iteration,
-            unwanted,
+            cancel,
         };
-        (iteration, Rest { system, analysis, x })
+        (iteration, SystemParts { system, analysis, x })
     }
 
     pub fn options(&self) -> &Options {
@@ -119,23 +123,23 @@ impl Iteration {
     /// Frees the factor of `direct`, where another engine has one.
     pub fn release_factor(&mut self) {
         if self.is_direct() {
-            self.begun = None;
-            self.method = self.choice.method();
+            self.partial_setup = None;
+            self.method = self.choice.new_method();
         }
     }
 
     /// Frees the vectors of a method that is set up by one pass over the rows, until it works again.
     pub fn release_vectors(&mut self) {
-        if !self.choice.candidate.has_long_set_up() {
-            self.method = self.choice.method();
+        if !self.choice.candidate.has_long_setup() {
+            self.method = self.choice.new_method();
         }
     }
 
     /// Frees all that was set up, for good.
-    pub fn retire(&mut self) {
+    pub fn release_workspace(&mut self) {
         self.abandon();
-        self.begun = None;
-        self.method = self.choice.method();
+        self.partial_setup = None;
+        self.method = self.choice.new_method();
     }
 
     pub fn selection(&self) -> &Selection {
@@ -147,43 +151,43 @@ impl Iteration {
     }
 
     /// Is not to be offered before the next change.
-    pub fn stop_with(&mut self, stop: LiveStop) {
+    pub fn stop_with(&mut self, stop: StrategyError) {
         self.stop = Some(stop);
     }
 
     /// Why it is not offered, where nothing is left to try.
-    pub fn stop(&self) -> Option<&LiveStop> {
+    pub fn stop(&self) -> Option<&StrategyError> {
         self.stop.as_ref()
     }
 
-    pub fn limit_memory(&mut self, bytes_max: u64) {
-        self.choice.limit_memory(bytes_max);
+    pub fn limit_memory(&mut self, max_bytes: u64) {
+        self.choice.limit_memory(max_bytes);
     }
 
-    pub fn heed(&mut self, unwanted: CancelToken) {
-        self.unwanted = unwanted;
+    pub fn set_cancel_token(&mut self, cancel: CancelToken) {
+        self.cancel = cancel;
     }
 
     /// `A` or `b` changed: what failed may work now.
     pub fn system_changed(&mut self) {
         self.stop = None;
-        self.iterations_since = 0;
+        self.recent_iterations = 0;
         if let Some(run) = &mut self.run {
-            run.note_change();
+            run.mark_changed();
         }
     }
 
     pub fn entry_changed(&mut self, change: &EntryChange) {
         self.changed_since_analysis += 1;
-        self.wear.entry_changed();
-        if change.row == change.col && !self.choice.candidate.has_long_set_up() {
-            self.diagonals.note(change.row);
+        self.staleness.entry_changed();
+        if change.row == change.col && !self.choice.candidate.has_long_setup() {
+            self.diagonals.mark(change.row);
         }
         self.run.iter_mut().for_each(|run| run.entry_changed(change));
-        self.method.entry_changed();
-        if change.is_new && !self.method.is_set_up() {
+        self.method.mark_stale();
+        if change.is_new && !self.method.is_ready() {
             // What was ordered so far is of another pattern.
-            self.method = self.choice.method();
+            self.method = self.choice.new_method();
         }
     }
 
@@ -211,114 +215,116 @@ impl Iteration {
 
     /// Until settled from a residual of norm `norm`, the set-up of what has worn out beside. None while
     /// what it cannot do without is being set up.
-    pub fn predicted(
+    pub fn predicted_work(
         &self,
-        live: &LiveSystem,
-        class: Class,
+        system: &LiveSystem,
+        class: MatrixClass,
         norm: f64,
-        aim: Aim,
+        goal: WarmGoal,
     ) -> Option<(Work, Work)> {
-        if self.waits_for_analysis(class, aim) {
+        if self.waits_for_analysis(class, goal) {
             return None;
         }
-        let analysis = match self.wants_analysis(class, aim) {
-            true => Self::analysis_work(live),
+        let analysis = match self.needs_analysis(class, goal) {
+            true => Self::analysis_work(system),
             false => Work::default(),
         };
         let problem =
-            problem(live, live.rhs(), aim.target, (&self.choice.options, &self.unwanted), 0);
+            problem(system, system.rhs(), goal.target, (&self.choice.options, &self.cancel), 0);
         let norm = self.run.as_ref().map_or(norm, |run| run.norm().min(norm));
         let step = self.method.next_work(&problem);
         let product = problem.product_work();
         let vectors = problem.vector_work(4);
-        if !self.is_due(&problem, aim) {
-            let iterations = self.wear.iterations(norm / aim.target);
-            let work = times(step, iterations) + product + vectors;
-            return self.method.is_set_up().then_some((work, analysis));
+        if !self.is_setup_due(&problem, goal) {
+            let iterations = self.staleness.iterations(norm / goal.target);
+            let work = scale_work(step, iterations) + product + vectors;
+            return self.method.is_ready().then_some((work, analysis));
         }
-        let iterations = self.wear.fresh_iterations(norm / aim.target);
-        let work = match self.method.is_set_up() {
-            true => times(step, iterations),
+        let iterations = self.staleness.fresh_iterations(norm / goal.target);
+        let work = match self.method.is_ready() {
+            true => scale_work(step, iterations),
             // What an iteration will take is not known before the first set-up.
-            false => match self.wear.step() {
-                Work { nonzeros: 0, .. } => times(product, 4 * iterations),
-                step => times(step, iterations),
+            false => match self.staleness.step() {
+                Work { nonzeros: 0, .. } => scale_work(product, 4 * iterations),
+                step => scale_work(step, iterations),
             },
         };
         let work = work + product + vectors;
-        let set_up = self.set_up_work(&problem);
-        Some(match self.choice.candidate.has_long_set_up() {
-            true => (work, set_up + analysis),
+        let setup = self.setup_work(&problem);
+        Some(match self.choice.candidate.has_long_setup() {
+            true => (work, setup + analysis),
             // It is a part of the run.
-            false => (work + set_up, analysis),
+            false => (work + setup, analysis),
         })
     }
 
     /// Whether a set-up is to be made before the method goes on. What is worn goes on as it is while something is being
     /// set up elsewhere.
-    fn is_due(&self, problem: &Problem, aim: Aim) -> bool {
-        let is_long = self.choice.candidate.has_long_set_up();
-        match aim.pending {
-            Some(SetUpKind::Method) => false,
-            _ if !self.method.is_set_up() => true,
+    fn is_setup_due(&self, problem: &Problem, goal: WarmGoal) -> bool {
+        let is_long = self.choice.candidate.has_long_setup();
+        match goal.pending {
+            Some(SetupKind::Method) => false,
+            _ if !self.method.is_ready() => true,
             Some(_) if is_long => false,
-            Some(_) | None => self.begun.is_some() || is_long && self.has_worn_out(problem, aim),
+            Some(_) | None => {
+                self.partial_setup.is_some() || is_long && self.should_rebuild(problem, goal)
+            }
         }
     }
 
     /// A set-up that is no more than a diagonal is made true again, O(changes).
-    fn follow_diagonal(&mut self, live: &LiveSystem, work: &mut Work) {
-        let changed = std::mem::replace(&mut self.diagonals, Diagonals::none());
-        if changed.is_empty() || self.choice.candidate.has_long_set_up() {
+    fn refresh_diagonal(&mut self, system: &LiveSystem, work: &mut Work) {
+        let changed = std::mem::replace(&mut self.diagonals, DirtyDiagonal::empty());
+        if changed.is_empty() || self.choice.candidate.has_long_setup() {
             return;
         }
-        self.method.follow_diagonal(live.matrix().stored_rows(), &changed);
-        self.wear.rebuilt();
-        work.nonzeros += changed.count(live.order()) as u64;
+        self.method.refresh_diagonal(system.matrix().stored_rows(), &changed);
+        self.staleness.on_rebuild();
+        work.nonzeros += changed.count(system.order()) as u64;
     }
 
     /// Whether going on with what is worn takes longer than setting it up anew, by what was wasted so far
     /// and by what the present run will waste at its pace.
-    fn has_worn_out(&self, problem: &Problem, aim: Aim) -> bool {
-        let foreseen = self.run.as_ref().map_or(0, |run| {
-            let (iterations, fall) = run.progress();
-            self.wear.foreseen_waste(
+    fn should_rebuild(&self, problem: &Problem, goal: WarmGoal) -> bool {
+        let predicted = self.run.as_ref().map_or(0, |run| {
+            let (iterations, log_reduction) = run.progress();
+            self.staleness.predicted_waste(
                 &self.choice.candidate,
                 iterations,
-                fall,
-                run.norm() / aim.target,
+                log_reduction,
+                run.norm() / goal.target,
             )
         });
-        self.wear.is_out(self.renewal_work(problem), foreseen)
+        self.staleness.should_rebuild(self.rebuild_work(problem), predicted)
     }
 
     /// What is left of the set-up.
-    fn set_up_work(&self, problem: &Problem) -> Work {
-        match &self.begun {
+    fn setup_work(&self, problem: &Problem) -> Work {
+        match &self.partial_setup {
             Some((method, _)) => method.next_work(problem),
-            None if self.method.is_set_up() => self.renewal_work(problem),
-            None => self.method.next_work(problem) + self.wear.set_up(),
+            None if self.method.is_ready() => self.rebuild_work(problem),
+            None => self.method.next_work(problem) + self.staleness.setup(),
         }
     }
 
     /// A whole set-up like the one in force.
-    fn renewal_work(&self, problem: &Problem) -> Work {
+    fn rebuild_work(&self, problem: &Problem) -> Work {
         match &self.method {
-            Method::Direct(direct) => direct.renewal_work(problem),
+            Method::Direct(direct) => direct.refactorization_work(problem),
             Method::Jacobi(_)
             | Method::GaussSeidel(_)
             | Method::Cg(_)
             | Method::Bicgstab(_)
-            | Method::Gmres(_) => self.choice.method().next_work(problem),
+            | Method::Gmres(_) => self.choice.new_method().next_work(problem),
         }
     }
 
     /// One iteration.
-    pub fn step_work(&self, live: &LiveSystem) -> Work {
-        let limits = (&self.choice.options, &self.unwanted);
-        let problem = problem(live, live.rhs(), 1.0, limits, 0);
+    pub fn step_work(&self, system: &LiveSystem) -> Work {
+        let limits = (&self.choice.options, &self.cancel);
+        let problem = problem(system, system.rhs(), 1.0, limits, 0);
         let next = self.method.next_work(&problem);
-        match self.method.is_set_up() || self.choice.candidate.has_long_set_up() {
+        match self.method.is_ready() || self.choice.candidate.has_long_setup() {
             true => next,
             // The set-up is a part of the run.
             false => next + problem.product_work(),
@@ -326,190 +332,192 @@ impl Iteration {
     }
 
     /// Beyond what is held, of the set-up that is next.
-    pub fn next_step_bytes(&self, live: &LiveSystem) -> u64 {
-        let limits = (&self.choice.options, &self.unwanted);
-        let problem = problem(live, live.rhs(), 1.0, limits, 0);
-        let begun = self.begun.as_ref().map(|(method, _)| method);
-        begun.map_or(&self.method, |method| method).next_step_bytes(&problem)
+    pub fn next_step_bytes(&self, system: &LiveSystem) -> u64 {
+        let limits = (&self.choice.options, &self.cancel);
+        let problem = problem(system, system.rhs(), 1.0, limits, 0);
+        let partial_setup = self.partial_setup.as_ref().map(|(method, _)| method);
+        partial_setup.map_or(&self.method, |method| method).next_step_bytes(&problem)
     }
 
     pub fn memory_bytes(&self) -> u64 {
         let run = self.run.as_ref().map_or(0, IterationRun::memory_bytes);
-        let begun = self
-            .begun
+        let partial_setup = self
+            .partial_setup
             .as_ref()
             .map_or(0, |(method, snapshot)| method.memory_bytes() + snapshot.memory_bytes());
-        self.method.memory_bytes() + begun + run
+        self.method.memory_bytes() + partial_setup + run
     }
 
-    /// Iterates until settled, until a run ends that changes have left behind, or until `entries_max`
+    /// Iterates until settled, until a run ends that changes have left behind, or until `max_entries`
     /// is used up. `live` keeps its state until a run ends on a better one.
     pub fn work(
         &mut self,
-        live: &mut LiveSystem,
-        standing: &mut Standing,
-        aim: Aim,
-        entries_max: u64,
-    ) -> (LiveWork, Option<RunEnd>) {
+        system: &mut LiveSystem,
+        class_tracker: &mut ClassTracker,
+        goal: WarmGoal,
+        max_entries: u64,
+    ) -> (WorkReport, Option<RunOutcome>) {
         let mut work = Work::default();
-        let mut ended = None;
+        let mut last_outcome = None;
         if self.choice.candidate.method == MethodName::GaussSeidel {
             // Its sweeps go by the rows as they are now, and not by those of the start.
-            self.follow_diagonal(live, &mut work);
+            self.refresh_diagonal(system, &mut work);
         }
-        if self.is_worn_on_the_way(live, aim) {
-            let run_end = self.end_run(live, aim, &mut work);
-            ended = Some(run_end);
-            if self.begun.is_some() {
-                let (done, _) = self.go_on_renewing(live, aim);
-                return (LiveWork { work: done.work + work, ..done }, ended);
+        if self.should_interrupt_for_setup(system, goal) {
+            let outcome = self.end_run(system, goal, &mut work);
+            last_outcome = Some(outcome);
+            if self.partial_setup.is_some() {
+                let (result, _) = self.continue_setup(system, goal);
+                return (WorkReport { work: result.work + work, ..result }, last_outcome);
             }
             self.rebuild();
         }
         let end = loop {
             if let Some(stop) = &self.stop {
-                break LiveEnd::Failed(stop.clone());
+                break WorkEnd::Failed(stop.clone());
             }
             let has_begun = work.nonzeros > 0;
             // A set-up is decided upon anew: it may be long.
-            if has_begun && (work.nonzeros >= entries_max || !self.method.is_set_up()) {
-                break LiveEnd::Paused;
+            if has_begun && (work.nonzeros >= max_entries || !self.method.is_ready()) {
+                break WorkEnd::Paused;
             }
             if self.run.is_none()
-                && let Some(end) = self.begin(live, standing, aim, &mut work)
+                && let Some(end) = self.begin_run(system, class_tracker, goal, &mut work)
             {
                 break end;
             }
-            if let Some(end) = self.step(live, aim, &mut work, &mut ended) {
+            if let Some(end) = self.step(system, goal, &mut work, &mut last_outcome) {
                 break end;
             }
         };
-        (LiveWork { work, end }, ended)
+        (WorkReport { work, end }, last_outcome)
     }
 
     /// Whether a run is under way that is to end for a set-up.
-    fn is_worn_on_the_way(&self, live: &LiveSystem, aim: Aim) -> bool {
-        let limits = (&self.choice.options, &self.unwanted);
-        let problem = problem(live, live.rhs(), aim.target, limits, self.iteration);
-        self.run.is_some() && self.method.is_set_up() && self.is_due(&problem, aim)
+    fn should_interrupt_for_setup(&self, system: &LiveSystem, goal: WarmGoal) -> bool {
+        let limits = (&self.choice.options, &self.cancel);
+        let problem = problem(system, system.rhs(), goal.target, limits, self.iteration);
+        self.run.is_some() && self.method.is_ready() && self.is_setup_due(&problem, goal)
     }
 
     /// Makes ready for a run: the matrix in one piece, the method suited to it.
-    fn begin(
+    fn begin_run(
         &mut self,
-        live: &mut LiveSystem,
-        standing: &mut Standing,
-        aim: Aim,
+        system: &mut LiveSystem,
+        class_tracker: &mut ClassTracker,
+        goal: WarmGoal,
         work: &mut Work,
-    ) -> Option<LiveEnd> {
-        if live.matrix().overlaid() > 0 {
-            live.merge();
-            work.nonzeros += 4 * live.matrix().nonzeros() as u64;
+    ) -> Option<WorkEnd> {
+        if system.matrix().overlay_len() > 0 {
+            system.merge();
+            work.nonzeros += 4 * system.matrix().nonzeros() as u64;
         }
-        let class = standing.class();
-        if self.wants_analysis(class, aim) || self.waits_for_analysis(class, aim) {
-            return Some(self.choose_anew(live, standing, work));
+        let class = class_tracker.class();
+        if self.needs_analysis(class, goal) || self.waits_for_analysis(class, goal) {
+            return Some(self.reanalyze(system, class_tracker, work));
         }
-        let limits = (&self.choice.options, &self.unwanted);
-        let problem = problem(live, live.rhs(), aim.target, limits, self.iteration);
-        let is_due = self.method.is_set_up() && self.is_due(&problem, aim);
-        if self.begun.is_some() {
-            let (done, _) = self.go_on_renewing(live, aim);
-            *work += done.work;
-            return Some(done.end);
+        let limits = (&self.choice.options, &self.cancel);
+        let problem = problem(system, system.rhs(), goal.target, limits, self.iteration);
+        let is_setup_due = self.method.is_ready() && self.is_setup_due(&problem, goal);
+        if self.partial_setup.is_some() {
+            let (result, _) = self.continue_setup(system, goal);
+            *work += result.work;
+            return Some(result.end);
         }
-        if is_due {
+        if is_setup_due {
             self.rebuild();
         }
-        self.follow_diagonal(live, work);
+        self.refresh_diagonal(system, work);
         self.method.restart();
-        let patience = self.method.patience(live.order());
-        self.run = Some(IterationRun::begin(live, aim, self.choice.candidate.method, patience));
-        work.nonzeros += 2 * live.order() as u64;
+        let stall_window = self.method.stall_window(system.order());
+        self.run =
+            Some(IterationRun::begin(system, goal, self.choice.candidate.method, stall_window));
+        work.nonzeros += 2 * system.order() as u64;
         None
     }
 
     /// The next step sets up anew, on the spot.
     fn rebuild(&mut self) {
-        self.begun = None;
+        self.partial_setup = None;
         self.method = self.fresh_method();
-        self.wear.rebuilt();
+        self.staleness.on_rebuild();
     }
 
     /// The method to be set up again, with what another set-up of it can use.
     fn fresh_method(&self) -> Method {
-        self.method.renewed().unwrap_or_else(|| self.choice.method())
+        self.method.reuse_ordering().unwrap_or_else(|| self.choice.new_method())
     }
 
     /// Gives up what is under way and sets up anew before it goes on.
-    pub fn renew(&mut self) {
+    pub fn reset(&mut self) {
         self.abandon();
         self.rebuild();
         self.stop = None;
-        self.iterations_since = 0;
+        self.recent_iterations = 0;
     }
 
     /// One set-up, one iteration, or the end of a run.
     fn step(
         &mut self,
-        live: &mut LiveSystem,
-        aim: Aim,
+        system: &mut LiveSystem,
+        goal: WarmGoal,
         work: &mut Work,
-        ended: &mut Option<RunEnd>,
-    ) -> Option<LiveEnd> {
+        last_outcome: &mut Option<RunOutcome>,
+    ) -> Option<WorkEnd> {
         let run = self.run.as_mut().expect("begun before");
-        let target = run.target(aim);
+        let target = run.target(goal);
         // A factorization refines to the last digit, so that its result is backward stable.
         let is_refining = matches!(&self.method, Method::Direct(direct) if !direct.has_refined());
         if run.norm() <= target && !is_refining {
-            return self.arrive(live, aim, work, ended);
+            return self.complete_run(system, goal, work, last_outcome);
         }
-        if self.iterations_since >= self.choice.options.max_iterations {
+        if self.recent_iterations >= self.choice.options.max_iterations {
             let max_iterations = self.choice.options.max_iterations;
             let residual_norm = run.norm();
             let reason = StopReason::IterationLimit { max_iterations, residual_norm };
-            return self.fail(live, aim, work, ended, reason);
+            return self.fail_run(system, goal, work, last_outcome, reason);
         }
-        let limits = (&self.choice.options, &self.unwanted);
-        let (start, course) = run.parts(live);
-        let problem = problem(live, start.rhs(), target, limits, self.iteration);
+        let limits = (&self.choice.options, &self.cancel);
+        let (start, run_state) = run.parts(system);
+        let problem = problem(system, start.rhs(), target, limits, self.iteration);
         let problem = Problem { corrections: start.corrections(), ..problem };
-        let was_set_up = self.method.is_set_up();
+        let was_setup = self.method.is_ready();
         // Diagnosing a singular matrix is left to a solve from scratch.
-        self.method.take_as_regular();
-        match self.method.step(&problem, &mut course.iterate) {
-            Advance::Prepared(preparation) => {
+        self.method.assume_nonsingular();
+        match self.method.step(&problem, &mut run_state.iterate) {
+            MethodStep::Prepared(preparation) => {
                 *work += preparation.work;
-                if !self.choice.candidate.has_long_set_up() {
+                if !self.choice.candidate.has_long_setup() {
                     return None;
                 }
-                if was_set_up && self.wear.is_worn() {
+                if was_setup && self.staleness.is_stale() {
                     // A factor of another matrix gave up: that says nothing of its kind.
                     self.rebuild();
                 } else {
-                    self.wear.set_up_took(preparation.work);
+                    self.staleness.record_setup(preparation.work);
                 }
-                Some(LiveEnd::Prepared(preparation))
+                Some(WorkEnd::Prepared(preparation))
             }
-            Advance::Iterated(step) => {
+            MethodStep::Iterated(step) => {
                 *work += step;
                 self.iteration += 1;
-                self.iterations_since += 1;
-                self.wear.iterated(step);
-                let left = self.choice.options.max_iterations.saturating_sub(self.iterations_since);
-                let measured = course.after_iteration(&problem, &mut self.method, left);
+                self.recent_iterations += 1;
+                self.staleness.record_iteration(step);
+                let remaining =
+                    self.choice.options.max_iterations.saturating_sub(self.recent_iterations);
+                let measured = run_state.after_iteration(&problem, &mut self.method, remaining);
                 match measured {
                     Ok(product) => {
                         *work += product;
                         None
                     }
-                    Err(reason) => self.fail(live, aim, work, ended, reason),
+                    Err(reason) => self.fail_run(system, goal, work, last_outcome, reason),
                 }
             }
-            Advance::Failed(reason) => self.fail(live, aim, work, ended, reason),
-            Advance::Unaffordable(why) => {
+            MethodStep::Failed(reason) => self.fail_run(system, goal, work, last_outcome, reason),
+            MethodStep::TooExpensive(reason) => {
                 self.run = None;
-                self.take_cheaper(why);
+                self.switch_to_cheaper(reason);
                 None
             }
         }
@@ -518,17 +526,17 @@ impl Iteration {
 
 /// The system as a method sees it: entries that wait in the overlay are left out.
 fn problem<'a>(
-    live: &'a LiveSystem,
+    system: &'a LiveSystem,
     rhs: &'a [f64],
     threshold: f64,
-    (options, unwanted): (&Options, &'a CancelToken),
+    (options, cancel): (&Options, &'a CancelToken),
     iteration: u64,
 ) -> Problem<'a> {
     let max_memory_bytes = options.max_memory_bytes;
-    let rows = live.matrix().stored_rows();
-    Problem { threshold, iteration, max_memory_bytes, ..Problem::new(rows, rhs, unwanted) }
+    let rows = system.matrix().stored_rows();
+    Problem { threshold, iteration, max_memory_bytes, ..Problem::new(rows, rhs, cancel) }
 }
 
-fn times(work: Work, count: u64) -> Work {
+fn scale_work(work: Work, count: u64) -> Work {
     Work { nonzeros: work.nonzeros.saturating_mul(count), flops: work.flops.saturating_mul(count) }
 }

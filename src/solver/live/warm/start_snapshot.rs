@@ -12,10 +12,10 @@ use crate::sparse::iterate::EntryDifference;
 use crate::sparse::kernel;
 
 /// Changed entries of `A` that are remembered, if the system has fewer rows.
-const ENTRIES_KEPT: usize = 1_024;
+const MIN_TRACKED_ENTRIES: usize = 1_024;
 
 /// More than what rounding of a norm costs.
-const UP: f64 = 1.0 + 1e-9;
+const ROUND_UP: f64 = 1.0 + 1e-9;
 
 /// Bytes of a remembered entry, in its map and as a correction.
 const ENTRY_BYTES: usize = 72;
@@ -28,8 +28,8 @@ pub(crate) struct StartSnapshot {
     /// The residual norm that is certain to meet the tolerance of this version.
     threshold: f64,
     /// The places of `A` that have changed since; none after more places than are remembered.
-    entries: Option<BTreeMap<(u32, u32), Changed>>,
-    entries_max: usize,
+    entries: Option<BTreeMap<(u32, u32), ChangedEntry>>,
+    max_entries: usize,
     /// What the rows that are stored lack of this version.
     corrections: Vec<EntryDifference>,
     /// Entries in those rows.
@@ -38,27 +38,27 @@ pub(crate) struct StartSnapshot {
 
 /// An entry of `A` that has changed.
 #[derive(Debug)]
-struct Changed {
+struct ChangedEntry {
     /// What it was.
-    held: f64,
+    original: f64,
     /// Where its correction is.
-    at: usize,
+    index: usize,
     /// Whether the rows have it; else it waits in the overlay, and they are right without it.
     is_stored: bool,
 }
 
 impl StartSnapshot {
     /// From the present system, whose entries are all in the stored rows. O(n).
-    pub fn of(live: &LiveSystem, version: u64, threshold: f64) -> Self {
-        assert!(live.matrix().overlaid() == 0, "a run departs from merged rows");
+    pub fn new(system: &LiveSystem, version: u64, threshold: f64) -> Self {
+        assert!(system.matrix().overlay_len() == 0, "a run departs from merged rows");
         Self {
             version,
-            rhs: live.rhs().to_vec(),
+            rhs: system.rhs().to_vec(),
             threshold,
             entries: Some(BTreeMap::new()),
-            entries_max: live.order().max(ENTRIES_KEPT),
+            max_entries: system.order().max(MIN_TRACKED_ENTRIES),
             corrections: vec![],
-            stored: live.matrix().stored_rows().values.len(),
+            stored: system.matrix().stored_rows().values.len(),
         }
     }
 
@@ -67,7 +67,7 @@ impl StartSnapshot {
         &self.rhs
     }
 
-    /// What makes the stored rows those of this version, after [`follow`](Self::follow). Empty once too
+    /// What makes the stored rows those of this version, after [`sync_after_merge`](Self::sync_after_merge). Empty once too
     /// many entries have changed.
     pub fn corrections(&self) -> &[EntryDifference] {
         &self.corrections
@@ -78,17 +78,20 @@ impl StartSnapshot {
         let EntryChange { row, col, old, new, is_new } = *change;
         let Some(entries) = &mut self.entries else { return };
         let (row, col) = (row as u32, col as u32);
-        let at = self.corrections.len();
-        let changed =
-            entries.entry((row, col)).or_insert(Changed { held: old, at, is_stored: true });
+        let index = self.corrections.len();
+        let changed = entries.entry((row, col)).or_insert(ChangedEntry {
+            original: old,
+            index,
+            is_stored: true,
+        });
         changed.is_stored &= !is_new;
-        let difference = if changed.is_stored { changed.held - new } else { 0.0 };
+        let difference = if changed.is_stored { changed.original - new } else { 0.0 };
         let correction = EntryDifference { row, col, difference };
-        match changed.at < at {
-            true => self.corrections[changed.at] = correction,
+        match changed.index < index {
+            true => self.corrections[changed.index] = correction,
             false => self.corrections.push(correction),
         }
-        if entries.len() > self.entries_max {
+        if entries.len() > self.max_entries {
             self.entries = None;
             self.corrections = vec![];
         }
@@ -96,16 +99,16 @@ impl StartSnapshot {
 
     /// Follows a merge of the overlay into the stored rows, if there was one. O(1), or O(log) for each
     /// entry remembered.
-    pub fn follow(&mut self, live: &LiveSystem) {
-        let stored = live.matrix().stored_rows().values.len();
+    pub fn sync_after_merge(&mut self, system: &LiveSystem) {
+        let stored = system.matrix().stored_rows().values.len();
         if stored == self.stored {
             return;
         }
         self.stored = stored;
         for (&(row, col), changed) in self.entries.iter_mut().flatten() {
             changed.is_stored = true;
-            let value = live.matrix().value(row as usize, col as usize);
-            self.corrections[changed.at].difference = changed.held - value;
+            let value = system.matrix().value(row as usize, col as usize);
+            self.corrections[changed.index].difference = changed.original - value;
         }
     }
 
@@ -115,45 +118,46 @@ impl StartSnapshot {
     ///
     /// With `b₀`, `A₀` of this version, `b₀ − A₀ x = r + (b₀ − b) + (A − A₀) x`; what rounding can have
     /// done to `r` and to these sums is added to the norm.
-    pub fn settled_by(&self, live: &LiveSystem) -> Option<Settlement> {
-        let (residual, rounding) = self.residual(live)?;
+    pub fn settlement(&self, system: &LiveSystem) -> Option<Settlement> {
+        let (residual, rounding) = self.residual(system)?;
         let norm = kernel::norm2(&residual);
         if !self.is_met_by(norm + rounding) {
             return None;
         }
-        let slack = kernel::norm2(&live.measurement_slacks(&live.copy_x()));
-        let residual_norm = norm + rounding + (slack + live.drift() * (live.order() as f64).sqrt());
+        let slack = kernel::norm2(&system.measurement_slacks(&system.copy_x()));
+        let residual_norm =
+            norm + rounding + (slack + system.drift() * (system.order() as f64).sqrt());
         self.is_met_by(residual_norm).then_some(Settlement {
             version: self.version,
-            residual_norm: residual_norm * UP,
+            residual_norm: residual_norm * ROUND_UP,
             residual_threshold: self.threshold,
         })
     }
 
     fn is_met_by(&self, norm: f64) -> bool {
-        norm * UP <= self.threshold
+        norm * ROUND_UP <= self.threshold
     }
 
     /// `b₀ − A₀ x` of the `x` that is kept, and at least what rounding of the differences can have moved
     /// it by. None where entries have been forgotten.
-    fn residual(&self, live: &LiveSystem) -> Option<(Vec<f64>, f64)> {
+    fn residual(&self, system: &LiveSystem) -> Option<(Vec<f64>, f64)> {
         let entries = self.entries.as_ref()?;
-        let mut residual = live.copy_residual();
-        let mut parts = 0.0;
-        for ((r, before), now) in residual.iter_mut().zip(&self.rhs).zip(live.rhs()) {
-            let change = before - now;
+        let mut residual = system.copy_residual();
+        let mut magnitude = 0.0;
+        for ((r, before), current) in residual.iter_mut().zip(&self.rhs).zip(system.rhs()) {
+            let change = before - current;
             if change != 0.0 {
                 *r += change;
-                parts += change.abs() + r.abs();
+                magnitude += change.abs() + r.abs();
             }
         }
         for (&(row, col), changed) in entries {
             let (row, col) = (row as usize, col as usize);
-            let term = (live.matrix().value(row, col) - changed.held) * live.x(col);
+            let term = (system.matrix().value(row, col) - changed.original) * system.x(col);
             residual[row] += term;
-            parts += 2.0 * term.abs() + residual[row].abs() + f64::MIN_POSITIVE;
+            magnitude += 2.0 * term.abs() + residual[row].abs() + f64::MIN_POSITIVE;
         }
-        Some((residual, f64::EPSILON * parts + f64::MIN_POSITIVE))
+        Some((residual, f64::EPSILON * magnitude + f64::MIN_POSITIVE))
     }
 
     pub fn memory_bytes(&self) -> u64 {

@@ -3,16 +3,16 @@
 
 use std::ops::Range;
 
-use super::memory::Ledger;
-use super::refusal::AmgRefusal;
+use super::budget::MemoryBudget;
+use super::error::AmgError;
 use crate::sparse::parallel;
 use crate::sparse::parallel::prelude::*;
 
 /// Rows in a block.
-const BLOCK: usize = 1_024;
+const BLOCK_ROWS: usize = 1_024;
 
 /// Blocks that are computed before the memory of the next ones is asked for.
-const WAVE: usize = 4;
+const BATCH_BLOCKS: usize = 4;
 
 /// No column, row or aggregate.
 pub(super) const NONE: u32 = u32::MAX;
@@ -28,27 +28,27 @@ pub(super) struct Block<T> {
 
 /// A sparse matrix in blocks of rows.
 #[derive(Debug)]
-pub(super) struct Blocks<T> {
+pub(super) struct BlockedRows<T> {
     blocks: Vec<Block<T>>,
 }
 
 /// Where a column of the row under way stands, so that what comes to it again is added there.
 #[derive(Debug, Clone, Copy)]
-struct Mark {
+struct Marker {
     row: u32,
-    at: u32,
+    index: u32,
 }
 
 /// What one thread computes blocks with.
-struct Desk<T> {
-    marks: Vec<Mark>,
+struct Workspace<T> {
+    markers: Vec<Marker>,
     cols: Vec<u32>,
     values: Vec<T>,
 }
 
 /// Adds up the rows of a block.
-pub(super) struct RowSum<'a, T> {
-    marks: &'a mut [Mark],
+pub(super) struct RowAccumulator<'a, T> {
+    markers: &'a mut [Marker],
     cols: &'a mut [u32],
     values: &'a mut [T],
     /// Where the present row starts and ends.
@@ -57,15 +57,15 @@ pub(super) struct RowSum<'a, T> {
     row: u32,
 }
 
-impl<T: Copy + std::ops::AddAssign> RowSum<'_, T> {
+impl<T: Copy + std::ops::AddAssign> RowAccumulator<'_, T> {
     /// Adds `value` at `col` of the present row.
     #[inline(always)]
     pub fn add(&mut self, col: u32, value: T) {
-        let mark = &mut self.marks[col as usize];
-        if mark.row == self.row {
-            self.values[mark.at as usize] += value;
+        let marker = &mut self.markers[col as usize];
+        if marker.row == self.row {
+            self.values[marker.index as usize] += value;
         } else {
-            *mark = Mark { row: self.row, at: self.end as u32 };
+            *marker = Marker { row: self.row, index: self.end as u32 };
             self.cols[self.end] = col;
             self.values[self.end] = value;
             self.end += 1;
@@ -73,79 +73,82 @@ impl<T: Copy + std::ops::AddAssign> RowSum<'_, T> {
     }
 
     /// Columns and values of the present row so far.
-    pub fn present(&mut self) -> (&mut [u32], &mut [T]) {
+    pub fn current_row(&mut self) -> (&mut [u32], &mut [T]) {
         let range = self.start..self.end;
         (&mut self.cols[range.clone()], &mut self.values[range])
     }
 }
 
-impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> Blocks<T> {
+impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
     /// `rows` rows of a matrix with `cols` columns: `add_row(i, sum)` adds the entries of row `i`, of
-    /// which there are at most `entries_max(i)`. `check_entries` is shown now and then how many there are.
+    /// which there are at most `max_entries(i)`. `check_entries` is shown now and then how many there are.
     ///
     /// # Errors
-    /// [`AmgRefusal::OutOfMemoryBudget`], asked before each wave of blocks; what `check_entries` says.
+    /// [`AmgError::OutOfMemoryBudget`], asked before each wave of blocks; what `check_entries` says.
     pub fn compute(
         rows: usize,
         cols: usize,
-        ledger: &mut Ledger,
-        entries_max: impl Fn(usize) -> usize + Sync,
-        add_row: impl Fn(usize, &mut RowSum<'_, T>) + Sync,
-        check_entries: impl Fn(u64) -> Result<(), AmgRefusal>,
-    ) -> Result<Self, AmgRefusal> {
-        let threads = parallel::current_num_threads().min(rows.div_ceil(BLOCK)).max(1);
-        let marks_bytes = (threads * size_of::<Mark>() * cols) as u64;
-        ledger.take(marks_bytes)?;
-        let mut desks: Vec<Desk<T>> = (0..threads).map(|_| Desk::new(cols)).collect();
-        let mut blocks: Vec<Block<T>> = Vec::with_capacity(rows.div_ceil(BLOCK));
+        budget: &mut MemoryBudget,
+        max_entries: impl Fn(usize) -> usize + Sync,
+        add_row: impl Fn(usize, &mut RowAccumulator<'_, T>) + Sync,
+        check_entries: impl Fn(u64) -> Result<(), AmgError>,
+    ) -> Result<Self, AmgError> {
+        let threads = parallel::current_num_threads().min(rows.div_ceil(BLOCK_ROWS)).max(1);
+        let marker_bytes = (threads * size_of::<Marker>() * cols) as u64;
+        budget.reserve(marker_bytes)?;
+        let mut workspaces: Vec<Workspace<T>> =
+            (0..threads).map(|_| Workspace::new(cols)).collect();
+        let mut blocks: Vec<Block<T>> = Vec::with_capacity(rows.div_ceil(BLOCK_ROWS));
         let mut entries = 0;
-        for wave in (0..rows).step_by(WAVE * BLOCK) {
-            let ranges: Vec<Range<usize>> = (wave..rows.min(wave + WAVE * BLOCK))
-                .step_by(BLOCK)
-                .map(|start| start..rows.min(start + BLOCK))
+        for batch_start in (0..rows).step_by(BATCH_BLOCKS * BLOCK_ROWS) {
+            let ranges: Vec<Range<usize>> = (batch_start
+                ..rows.min(batch_start + BATCH_BLOCKS * BLOCK_ROWS))
+                .step_by(BLOCK_ROWS)
+                .map(|start| start..rows.min(start + BLOCK_ROWS))
                 .collect();
             let bound = |range: &Range<usize>| -> Vec<u32> {
-                range.clone().map(|row| entries_max(row).min(cols) as u32).collect()
+                range.clone().map(|row| max_entries(row).min(cols) as u32).collect()
             };
             let bounds: Vec<Vec<u32>> = ranges.par_iter().map(bound).collect();
             let totals = || bounds.iter().map(|rows| total(rows));
             // The blocks are no larger than their bounds; each desk drafts one at a time.
-            let entries_max: usize = totals().sum();
-            let draft_max = threads * totals().max().unwrap_or(0);
-            let bound_bytes = (4 + size_of::<T>() as u64) * (entries_max + draft_max) as u64
-                + 4 * (ranges.len() * (BLOCK + 1)) as u64;
-            ledger.take(bound_bytes)?;
-            let share = ranges.len().div_ceil(threads);
-            let computed: Vec<Vec<Block<T>>> = desks
+            let max_entries: usize = totals().sum();
+            let max_scratch_entries = threads * totals().max().unwrap_or(0);
+            let bound_bytes = (4 + size_of::<T>() as u64)
+                * (max_entries + max_scratch_entries) as u64
+                + 4 * (ranges.len() * (BLOCK_ROWS + 1)) as u64;
+            budget.reserve(bound_bytes)?;
+            let blocks_per_thread = ranges.len().div_ceil(threads);
+            let computed: Vec<Vec<Block<T>>> = workspaces
                 .par_iter_mut()
-                .zip(ranges.par_chunks(share))
-                .zip(bounds.par_chunks(share))
-                .map(|((desk, ranges), bounds)| {
+                .zip(ranges.par_chunks(blocks_per_thread))
+                .zip(bounds.par_chunks(blocks_per_thread))
+                .map(|((workspace, ranges), bounds)| {
                     let blocks = ranges.iter().zip(bounds);
                     blocks
-                        .map(|(range, bounds)| desk.compute(range.clone(), bounds, &add_row))
+                        .map(|(range, bounds)| workspace.compute(range.clone(), bounds, &add_row))
                         .collect()
                 })
                 .collect();
-            let done = blocks.len();
+            let first_new = blocks.len();
             let bytes: u64 = computed.iter().flatten().map(Block::bytes).sum();
-            ledger.give_back(bound_bytes - bytes);
+            budget.release(bound_bytes - bytes);
             blocks.extend(computed.into_iter().flatten());
-            entries += blocks[done..].iter().map(|block| block.cols.len() as u64).sum::<u64>();
+            entries += blocks[first_new..].iter().map(|block| block.cols.len() as u64).sum::<u64>();
             check_entries(entries)?;
         }
-        ledger.give_back(marks_bytes);
+        budget.release(marker_bytes);
         Ok(Self { blocks })
     }
 }
 
-impl<T: Copy> Blocks<T> {
+impl<T: Copy> BlockedRows<T> {
     /// Columns and values of one row.
     #[inline(always)]
     pub fn row(&self, row: usize) -> (&[u32], &[T]) {
-        let block = &self.blocks[row / BLOCK];
-        let at = row % BLOCK;
-        let range = block.pointers[at] as usize..block.pointers[at + 1] as usize;
+        let block = &self.blocks[row / BLOCK_ROWS];
+        let local_row = row % BLOCK_ROWS;
+        let range = block.pointers[local_row] as usize..block.pointers[local_row + 1] as usize;
         (&block.cols[range.clone()], &block.values[range])
     }
 
@@ -163,9 +166,9 @@ impl<T: Copy> Blocks<T> {
     }
 }
 
-impl<T: Copy + Default + std::ops::AddAssign> Desk<T> {
+impl<T: Copy + Default + std::ops::AddAssign> Workspace<T> {
     fn new(cols: usize) -> Self {
-        Self { marks: vec![Mark { row: NONE, at: 0 }; cols], cols: vec![], values: vec![] }
+        Self { markers: vec![Marker { row: NONE, index: 0 }; cols], cols: vec![], values: vec![] }
     }
 
     /// Computes the rows of `range`, which have at most `bounds` entries each.
@@ -173,16 +176,17 @@ impl<T: Copy + Default + std::ops::AddAssign> Desk<T> {
         &mut self,
         range: Range<usize>,
         bounds: &[u32],
-        add_row: &impl Fn(usize, &mut RowSum<'_, T>),
+        add_row: &impl Fn(usize, &mut RowAccumulator<'_, T>),
     ) -> Block<T> {
-        let entries_max = total(bounds);
+        let max_entries = total(bounds);
         let mut pointers = Vec::with_capacity(range.len() + 1);
         pointers.push(0);
         let mut end = 0;
         for (row, &bound) in range.zip(bounds) {
-            self.make_room(end + bound as usize, entries_max);
-            let Self { marks, cols, values } = self;
-            let mut sum = RowSum { marks, cols, values, start: end, end, row: row as u32 };
+            self.reserve(end + bound as usize, max_entries);
+            let Self { markers, cols, values } = self;
+            let mut sum =
+                RowAccumulator { markers, cols, values, start: end, end, row: row as u32 };
             add_row(row, &mut sum);
             end = sum.end;
             pointers.push(end as u32);
@@ -191,11 +195,11 @@ impl<T: Copy + Default + std::ops::AddAssign> Desk<T> {
         Block { pointers, cols: self.cols[..end].to_vec(), values: self.values[..end].to_vec() }
     }
 
-    /// Sees to room for `needed` entries, but never for more than `entries_max` because of it.
+    /// Sees to room for `needed` entries, but never for more than `max_entries` because of it.
     #[inline(always)]
-    fn make_room(&mut self, needed: usize, entries_max: usize) {
+    fn reserve(&mut self, needed: usize, max_entries: usize) {
         if self.cols.len() < needed {
-            let length = (2 * needed).min(entries_max);
+            let length = (2 * needed).min(max_entries);
             self.cols.resize(length, 0);
             self.values.resize(length, T::default());
         }

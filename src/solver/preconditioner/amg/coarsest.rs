@@ -1,10 +1,10 @@
 //! The coarsest level, solved directly by a dense factorisation in f64.
 
-use super::level_matrix::{Symmetry, UnitMatrix};
-use super::refusal::AmgRefusal;
+use super::error::AmgError;
+use super::level_matrix::{LevelMatrix, Symmetry};
 
 /// Pivots below this, beside a unit diagonal, count as vanished.
-const PIVOT_MIN: f64 = 1e-12;
+const MIN_PIVOT: f64 = 1e-12;
 
 /// `P A = L U`, n by n, row by row in one array: `L` left of the diagonal, `U` from it on, with the
 /// inverses of the pivots in its place.
@@ -13,7 +13,7 @@ pub(super) struct DenseFactor {
     n: usize,
     factors: Vec<f64>,
     /// Row `i` of the factors is row `order[i]` of the matrix.
-    order: Vec<u32>,
+    permutation: Vec<u32>,
     y: Vec<f64>,
 }
 
@@ -22,31 +22,31 @@ impl DenseFactor {
     /// whether it is definite.
     ///
     /// # Errors
-    /// [`AmgRefusal::Indefinite`] or [`AmgRefusal::Singular`].
+    /// [`AmgError::Indefinite`] or [`AmgError::Singular`].
     pub fn compute(
-        matrix: &UnitMatrix,
+        matrix: &LevelMatrix,
         symmetry: Symmetry,
         level: usize,
-    ) -> Result<Self, AmgRefusal> {
+    ) -> Result<Self, AmgError> {
         let n = matrix.rows();
         let mut factors = vec![0.0; n * n];
         for row in 0..n {
             factors[row * n + row] = 1.0;
-            for (col, value) in matrix.beside_diagonal(row) {
+            for (col, value) in matrix.off_diagonal(row) {
                 factors[row * n + col as usize] = f64::from(value);
             }
         }
-        let order = (0..n as u32).collect();
-        let mut factor = Self { n, factors, order, y: vec![0.0; n] };
+        let permutation = (0..n as u32).collect();
+        let mut factor = Self { n, factors, permutation, y: vec![0.0; n] };
         for step in 0..n {
             match symmetry {
                 Symmetry::Symmetric => {
                     let pivot = factor.factors[step * n + step];
-                    if pivot.is_nan() || pivot < PIVOT_MIN {
-                        return Err(AmgRefusal::Indefinite { level, row: step, pivot });
+                    if pivot.is_nan() || pivot < MIN_PIVOT {
+                        return Err(AmgError::Indefinite { level, row: step, pivot });
                     }
                 }
-                Symmetry::General => factor.exchange(step, level)?,
+                Symmetry::General => factor.partial_pivot(step, level)?,
             }
             factor.eliminate(step);
         }
@@ -54,18 +54,18 @@ impl DenseFactor {
     }
 
     /// Brings the largest entry of column `step` at or below the diagonal onto it.
-    fn exchange(&mut self, step: usize, level: usize) -> Result<(), AmgRefusal> {
+    fn partial_pivot(&mut self, step: usize, level: usize) -> Result<(), AmgError> {
         let n = self.n;
-        let size = |row: usize| self.factors[row * n + step].abs();
-        let best =
-            (step..n).fold(step, |best, row| if size(row) > size(best) { row } else { best });
-        if size(best).is_nan() || size(best) < PIVOT_MIN {
-            return Err(AmgRefusal::Singular { level, row: step });
+        let magnitude = |row: usize| self.factors[row * n + step].abs();
+        let best = (step..n)
+            .fold(step, |best, row| if magnitude(row) > magnitude(best) { row } else { best });
+        if magnitude(best).is_nan() || magnitude(best) < MIN_PIVOT {
+            return Err(AmgError::Singular { level, row: step });
         }
         if best != step {
             let (above, below) = self.factors.split_at_mut(best * n);
             above[step * n..(step + 1) * n].swap_with_slice(&mut below[..n]);
-            self.order.swap(step, best);
+            self.permutation.swap(step, best);
         }
         Ok(())
     }
@@ -90,9 +90,9 @@ impl DenseFactor {
 
     /// `x = A⁻¹ b`, n² operations.
     pub fn solve(&mut self, b: &[f32], x: &mut [f32]) {
-        let Self { n, factors, order, y } = self;
+        let Self { n, factors, permutation, y } = self;
         for (row, factor) in factors.chunks_exact(*n).enumerate() {
-            y[row] = f64::from(b[order[row] as usize]) - dot(&factor[..row], &y[..row]);
+            y[row] = f64::from(b[permutation[row] as usize]) - dot(&factor[..row], &y[..row]);
         }
         for (row, factor) in factors.chunks_exact(*n).enumerate().rev() {
             y[row] = (y[row] - dot(&factor[row + 1..], &y[row + 1..])) * factor[row];
@@ -106,7 +106,7 @@ impl DenseFactor {
     }
 
     /// Bytes of the factor of n rows.
-    pub fn bytes_of(n: usize) -> u64 {
+    pub fn predicted_bytes(n: usize) -> u64 {
         (8 * n * n + 12 * n) as u64
     }
 }

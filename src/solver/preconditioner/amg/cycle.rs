@@ -1,19 +1,19 @@
 //! The loops of a cycle on one level: sweeps of Gauss-Seidel and transfers, each one pass over f32.
 
-use super::level_matrix::{SparseRows, UnitMatrix};
+use super::level_matrix::{LevelMatrix, SparseRows};
 use super::prolongation::Transfer;
 use crate::sparse::kernel::prefetch;
 
 /// How many entries ahead a pass asks for its matrix; see `kernel::prefetch_entries`.
-const AHEAD: usize = 256;
+const PREFETCH_DISTANCE: usize = 256;
 
 /// Smaller values become 0. An error that has decayed that far is worth nothing, and numbers below the
 /// normal range of f32 cost a hundred cycles each.
-const NEGLIGIBLE: f32 = 1e-30;
+const FLUSH_THRESHOLD: f32 = 1e-30;
 
 /// `x = (I + L)⁻¹ b`, a forward sweep that starts from zero; `b(i)` is asked for in ascending order. One
 /// pass over `L`.
-pub(super) fn sweep_forward(matrix: &UnitMatrix, mut b: impl FnMut(usize) -> f32, x: &mut [f32]) {
+pub(super) fn sweep_forward(matrix: &LevelMatrix, mut b: impl FnMut(usize) -> f32, x: &mut [f32]) {
     let n = matrix.rows();
     assert!(x.len() == n);
     let lower = &matrix.lower;
@@ -23,19 +23,19 @@ pub(super) fn sweep_forward(matrix: &UnitMatrix, mut b: impl FnMut(usize) -> f32
         unsafe {
             let (start, end) = lower.range::<1>(i);
             // What was just found is handed on in a register: the way through memory takes longer.
-            let (end, near) = match end > start && lower.col(end - 1) + 1 == i {
+            let (end, adjacent) = match end > start && lower.col(end - 1) + 1 == i {
                 true => (end - 1, lower.value(end - 1)),
                 false => (end, 0.0),
             };
-            let value = b(i) - lower.sum(start, end, x) - near * last;
-            last = settled(value);
+            let value = b(i) - lower.dot(start, end, x) - adjacent * last;
+            last = flush_to_zero(value);
             *x.get_unchecked_mut(i) = last;
         }
     }
 }
 
 /// `r = b − A x` after [`sweep_forward`], which is `−U x`. One pass over `U`.
-pub(super) fn residual(matrix: &UnitMatrix, x: &[f32], r: &mut [f32]) {
+pub(super) fn residual(matrix: &LevelMatrix, x: &[f32], r: &mut [f32]) {
     let n = matrix.rows();
     assert!(x.len() == n && r.len() == n);
     let upper = &matrix.upper;
@@ -43,33 +43,33 @@ pub(super) fn residual(matrix: &UnitMatrix, x: &[f32], r: &mut [f32]) {
         // SAFETY: `i < n`, columns are below n.
         *r = unsafe {
             let (start, end) = upper.range::<1>(i);
-            -upper.sum(start, end, x)
+            -upper.dot(start, end, x)
         };
     }
 }
 
 /// `coarse = Qᵀ r`.
-pub(super) fn restrict(averaging: &Transfer, r: &[f32], coarse: &mut [f32]) {
-    assert!(r.len() == averaging.fine_rows && coarse.len() == averaging.rows.count());
+pub(super) fn restrict(restriction: &Transfer, r: &[f32], coarse: &mut [f32]) {
+    assert!(r.len() == restriction.fine_rows && coarse.len() == restriction.rows.row_count());
     for (row, coarse) in coarse.iter_mut().enumerate() {
         // SAFETY: the row exists, and its columns are below the number of fine rows, the length of `r`.
         *coarse = unsafe {
-            let (start, end) = averaging.rows.range::<1>(row);
-            averaging.rows.sum(start, end, r)
+            let (start, end) = restriction.rows.range::<1>(row);
+            restriction.rows.dot(start, end, r)
         };
     }
 }
 
 /// `x += P e`.
 pub(super) fn prolong(prolongation: &Transfer, e: &[f32], x: &mut [f32]) {
-    assert!(x.len() == prolongation.fine_rows && e.len() == prolongation.rows.count());
+    assert!(x.len() == prolongation.fine_rows && e.len() == prolongation.rows.row_count());
     let rows = &prolongation.rows;
     for (row, e) in e.iter().enumerate() {
         // SAFETY: as in `restrict`.
         unsafe {
             let (start, end) = rows.range::<1>(row);
-            for at in start..end {
-                *x.get_unchecked_mut(rows.col(at)) += rows.value(at) * e;
+            for k in start..end {
+                *x.get_unchecked_mut(rows.col(k)) += rows.value(k) * e;
             }
         }
     }
@@ -78,7 +78,7 @@ pub(super) fn prolong(prolongation: &Transfer, e: &[f32], x: &mut [f32]) {
 /// A backward sweep `x = (I + U)⁻¹ (b − L x)`; `store(i, xᵢ)` is told each new value in descending order.
 /// One pass over `A`.
 pub(super) fn sweep_backward(
-    matrix: &UnitMatrix,
+    matrix: &LevelMatrix,
     b: &[f32],
     x: &mut [f32],
     mut store: impl FnMut(usize, f32),
@@ -91,30 +91,30 @@ pub(super) fn sweep_backward(
         // SAFETY: `i < n`, and columns are below n, the length of both vectors.
         unsafe {
             let (start, end) = lower.range::<-1>(i);
-            let known = *b.get_unchecked(i) - lower.sum(start, end, x);
+            let partial = *b.get_unchecked(i) - lower.dot(start, end, x);
             let (start, end) = upper.range::<-1>(i);
-            let (start, near) = match end > start && upper.col(start) == i + 1 {
+            let (start, adjacent) = match end > start && upper.col(start) == i + 1 {
                 true => (start + 1, upper.value(start)),
                 false => (start, 0.0),
             };
-            let value = known - upper.sum(start, end, x) - near * last;
-            last = settled(value);
+            let value = partial - upper.dot(start, end, x) - adjacent * last;
+            last = flush_to_zero(value);
             *x.get_unchecked_mut(i) = last;
         }
         store(i, last);
     }
 }
 
-/// `value`, or 0 where it is [`NEGLIGIBLE`].
+/// `value`, or 0 where it is [`FLUSH_THRESHOLD`].
 #[inline(always)]
-fn settled(value: f32) -> f32 {
+fn flush_to_zero(value: f32) -> f32 {
     // A jump, which is nearly always guessed right; a selection would lengthen the chain from row to row.
-    if value.abs() < NEGLIGIBLE { nothing() } else { value }
+    if value.abs() < FLUSH_THRESHOLD { cold_zero() } else { value }
 }
 
 #[cold]
 #[inline(never)]
-fn nothing() -> f32 {
+fn cold_zero() -> f32 {
     0.0
 }
 
@@ -128,7 +128,7 @@ impl SparseRows {
         // SAFETY: the caller's promise; there is one pointer more than rows.
         let start = unsafe { *self.pointers.get_unchecked(i) } as usize;
         let end = unsafe { *self.pointers.get_unchecked(i + 1) } as usize;
-        let ahead = start.wrapping_add_signed(DIRECTION * AHEAD as isize);
+        let ahead = start.wrapping_add_signed(DIRECTION * PREFETCH_DISTANCE as isize);
         prefetch(&self.cols, ahead);
         prefetch(&self.values, ahead);
         (start, end)
@@ -137,17 +137,17 @@ impl SparseRows {
     /// # Safety
     /// Entry `at` exists.
     #[inline(always)]
-    unsafe fn col(&self, at: usize) -> usize {
+    unsafe fn col(&self, k: usize) -> usize {
         // SAFETY: the caller's promise.
-        unsafe { *self.cols.get_unchecked(at) as usize }
+        unsafe { *self.cols.get_unchecked(k) as usize }
     }
 
     /// # Safety
     /// Entry `at` exists.
     #[inline(always)]
-    unsafe fn value(&self, at: usize) -> f32 {
+    unsafe fn value(&self, k: usize) -> f32 {
         // SAFETY: the caller's promise.
-        unsafe { *self.values.get_unchecked(at) }
+        unsafe { *self.values.get_unchecked(k) }
     }
 
     /// `Σ tᵢⱼ xⱼ` over the entries from `start` to `end`, in two lanes.
@@ -155,18 +155,18 @@ impl SparseRows {
     /// # Safety
     /// The entries exist and their columns are below the length of `x`.
     #[inline(always)]
-    unsafe fn sum(&self, start: usize, end: usize, x: &[f32]) -> f32 {
+    unsafe fn dot(&self, start: usize, end: usize, x: &[f32]) -> f32 {
         let mut sums = [0.0_f32; 2];
-        let mut at = start;
+        let mut k = start;
         // SAFETY: the caller's promise.
         unsafe {
-            while at + 1 < end {
-                sums[0] += self.value(at) * *x.get_unchecked(self.col(at));
-                sums[1] += self.value(at + 1) * *x.get_unchecked(self.col(at + 1));
-                at += 2;
+            while k + 1 < end {
+                sums[0] += self.value(k) * *x.get_unchecked(self.col(k));
+                sums[1] += self.value(k + 1) * *x.get_unchecked(self.col(k + 1));
+                k += 2;
             }
-            if at < end {
-                sums[0] += self.value(at) * *x.get_unchecked(self.col(at));
+            if k < end {
+                sums[0] += self.value(k) * *x.get_unchecked(self.col(k));
             }
         }
         sums[0] + sums[1]

@@ -1,87 +1,89 @@
 //! The matrix of the coarse level, `Qᵀ A P`, with `Q = P` for a symmetric `A`.
 
-use super::blocks::Blocks;
-use super::level_matrix::{SparseRows, UnitMatrix};
-use super::memory::Ledger;
+use super::blocks::BlockedRows;
+use super::budget::MemoryBudget;
+use super::error::AmgError;
+use super::level_matrix::{LevelMatrix, SparseRows};
 use super::prolongation::Transfer;
-use super::refusal::AmgRefusal;
 
 /// Columns of a short row are sorted by insertion.
-const SHORT: usize = 48;
+const MAX_INSERTION_SORT_LEN: usize = 48;
 
 /// `Qᵀ A P` with `coarse_rows` rows, columns ascending; summed in f64. Two products, each row by row with
 /// an array that says where a column stands (Gustavson 1978).
 ///
 /// # Errors
-/// [`AmgRefusal::OutOfMemoryBudget`]; what `check_entries` says to the entries of the product so far.
+/// [`AmgError::OutOfMemoryBudget`]; what `check_entries` says to the entries of the product so far.
 pub(super) fn triple_product(
-    matrix: &UnitMatrix,
-    averaging: &Transfer,
+    matrix: &LevelMatrix,
+    restriction: &Transfer,
     prolongation: &SparseRows,
     coarse_rows: usize,
-    ledger: &mut Ledger,
-    check_entries: impl Fn(u64) -> Result<(), AmgRefusal>,
-) -> Result<Blocks<f64>, AmgRefusal> {
-    let entries_of =
+    budget: &mut MemoryBudget,
+    check_entries: impl Fn(u64) -> Result<(), AmgError>,
+) -> Result<BlockedRows<f64>, AmgError> {
+    let row_len =
         |row: usize| (prolongation.pointers[row + 1] - prolongation.pointers[row]) as usize;
-    let product = Blocks::<f32>::compute(
+    let product = BlockedRows::<f32>::compute(
         matrix.rows(),
         coarse_rows,
-        ledger,
+        budget,
         |row| {
-            let beside = matrix.beside_diagonal(row);
-            entries_of(row) + beside.map(|(col, _)| entries_of(col as usize)).sum::<usize>()
+            let off_diagonal = matrix.off_diagonal(row);
+            row_len(row) + off_diagonal.map(|(col, _)| row_len(col as usize)).sum::<usize>()
         },
         |row, sum| {
-            for (col, value) in matrix.beside_diagonal(row).chain([(row as u32, 1.0)]) {
-                let (cols, factors) = prolongation.row(col as usize);
-                for (&col, factor) in cols.iter().zip(factors) {
-                    sum.add(col, value * factor);
+            for (col, value) in matrix.off_diagonal(row).chain([(row as u32, 1.0)]) {
+                let (cols, weights) = prolongation.row(col as usize);
+                for (&col, weight) in cols.iter().zip(weights) {
+                    sum.add(col, value * weight);
                 }
             }
         },
         |_| Ok(()),
     )?;
-    let restriction = &averaging.rows;
-    let coarse = Blocks::<f64>::compute(
+    let restriction_rows = &restriction.rows;
+    let coarse = BlockedRows::<f64>::compute(
         coarse_rows,
         coarse_rows,
-        ledger,
-        |row| restriction.row(row).0.iter().map(|&fine| product.row(fine as usize).0.len()).sum(),
+        budget,
+        |row| {
+            restriction_rows.row(row).0.iter().map(|&fine| product.row(fine as usize).0.len()).sum()
+        },
         |row, sum| {
-            let (fine, factors) = restriction.row(row);
-            for (&fine, &factor) in fine.iter().zip(factors) {
+            let (fine, weights) = restriction_rows.row(row);
+            for (&fine, &weight) in fine.iter().zip(weights) {
                 let (cols, values) = product.row(fine as usize);
                 for (&col, &value) in cols.iter().zip(values) {
-                    sum.add(col, f64::from(factor) * f64::from(value));
+                    sum.add(col, f64::from(weight) * f64::from(value));
                 }
             }
-            let (cols, values) = sum.present();
+            let (cols, values) = sum.current_row();
             sort_by_column(cols, values);
         },
         check_entries,
     )?;
-    ledger.give_back(product.bytes());
+    budget.release(product.bytes());
     Ok(coarse)
 }
 
 fn sort_by_column(cols: &mut [u32], values: &mut [f64]) {
-    if cols.len() > SHORT {
+    if cols.len() > MAX_INSERTION_SORT_LEN {
         let mut pairs: Vec<(u32, f64)> =
             std::iter::zip(cols.iter().copied(), values.iter().copied()).collect();
         pairs.sort_unstable_by_key(|&(col, _)| col);
-        for (at, (col, value)) in pairs.into_iter().enumerate() {
-            (cols[at], values[at]) = (col, value);
+        for (k, (col, value)) in pairs.into_iter().enumerate() {
+            (cols[k], values[k]) = (col, value);
         }
         return;
     }
     for end in 1..cols.len() {
         let (col, value) = (cols[end], values[end]);
-        let mut at = end;
-        while at > 0 && cols[at - 1] > col {
-            (cols[at], values[at]) = (cols[at - 1], values[at - 1]);
-            at -= 1;
+        let mut k = end;
+        while k > 0 && cols[k - 1] > col {
+            (cols[k], values[k]) = (cols[k - 1], values[k - 1]);
+            k -= 1;
         }
-        (cols[at], values[at]) = (col, value);
+        (cols[k], values[k]) = (col, value);
     }
 }

@@ -5,13 +5,13 @@
 //! made no progress in 60 iterations; now it takes 7.
 
 use super::aggregation::{aggregate, thresholds};
+use super::budget::MemoryBudget;
 use super::coarsest::DenseFactor;
 use super::cycle;
+use super::error::AmgError;
 use super::galerkin::triple_product;
-use super::level_matrix::{SparseRows, Symmetry, UnitMatrix};
-use super::memory::Ledger;
+use super::level_matrix::{LevelMatrix, SparseRows, Symmetry};
 use super::prolongation::Transfer;
-use super::refusal::AmgRefusal;
 use crate::sparse::huge_pages;
 use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
@@ -19,22 +19,22 @@ use crate::types::outcome::Work;
 
 /// Entries above this size, beside a unit diagonal, are strong on level 0; half of it on the next, and so
 /// on, because aggregation makes entries more alike.
-const STRENGTH: f32 = 0.08;
+const STRENGTH_THRESHOLD: f32 = 0.08;
 
-const RELATIVE: f32 = 0.25;
-const RELATIVE_GENERAL: f32 = 0.05;
+const RELATIVE_THRESHOLD: f32 = 0.25;
+const RELATIVE_THRESHOLD_GENERAL: f32 = 0.05;
 
 /// The same for a matrix that is not symmetric: what a wind weakens in its face still counts.
-const STRENGTH_GENERAL: f32 = 0.04;
+const STRENGTH_THRESHOLD_GENERAL: f32 = 0.04;
 
 /// A level of at most this many rows is factorised.
-const DENSE_ROWS_MAX: usize = 256;
+const MAX_DENSE_ROWS: usize = 256;
 
 /// All levels together may have this many times the entries of `A`.
-const COMPLEXITY_MAX: u64 = 3;
+const MAX_OPERATOR_COMPLEXITY: u64 = 3;
 
 /// A set-up takes about as long as this many products with `A`.
-const SET_UP_PASSES: u64 = 80;
+const SETUP_PASSES: u64 = 80;
 
 /// A level, counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub struct Hierarchy {
     coarsest: Option<DenseFactor>,
     coarsest_b: Vec<f32>,
     coarsest_x: Vec<f32>,
-    sizes: Vec<LevelSize>,
+    level_sizes: Vec<LevelSize>,
     memory_bytes: u64,
     #[cfg_attr(not(test), expect(dead_code, reason = "only tests read it"))]
     peak_bytes: u64,
@@ -65,7 +65,7 @@ pub struct Hierarchy {
 
 #[derive(Debug)]
 struct Level {
-    matrix: UnitMatrix,
+    matrix: LevelMatrix,
     /// To this level from the next.
     /// None where no level follows.
     transfers: Option<Transfers>,
@@ -78,7 +78,7 @@ struct Level {
 struct Transfers {
     prolongation: Transfer,
     /// `Q`, whose transpose leads down; the prolongation for a symmetric matrix.
-    averaging: Option<Transfer>,
+    restriction: Option<Transfer>,
 }
 
 impl Hierarchy {
@@ -86,122 +86,122 @@ impl Hierarchy {
     /// with `A`; the set-up never holds more than `max_memory_bytes` beyond `A`.
     ///
     /// # Errors
-    /// See [`AmgRefusal`]. A matrix may be unfit without being refused: then the drivers make no progress
+    /// See [`AmgError`]. A matrix may be unfit without being refused: then the drivers make no progress
     /// and say so.
     #[cfg(test)]
     pub fn build(
         rows: Rows<'_>,
         symmetry: Symmetry,
         max_memory_bytes: u64,
-    ) -> Result<Self, AmgRefusal> {
-        Self::build_unless(rows, symmetry, max_memory_bytes, &CancelToken::new())
+    ) -> Result<Self, AmgError> {
+        Self::build_cancellable(rows, symmetry, max_memory_bytes, &CancelToken::new())
     }
 
     /// [`build`](Self::build), left off soon after `unwanted` is set.
-    pub fn build_unless(
+    pub fn build_cancellable(
         rows: Rows<'_>,
         symmetry: Symmetry,
         max_memory_bytes: u64,
-        unwanted: &CancelToken,
-    ) -> Result<Self, AmgRefusal> {
-        let mut ledger = Ledger::new(max_memory_bytes, unwanted.clone());
-        let (mut matrix, scale) = UnitMatrix::scaled(rows, symmetry, &mut ledger)?;
-        ledger.take(8 * matrix.rows() as u64)?;
+        cancel: &CancelToken,
+    ) -> Result<Self, AmgError> {
+        let mut budget = MemoryBudget::new(max_memory_bytes, cancel.clone());
+        let (mut matrix, scale) = LevelMatrix::scaled(rows, symmetry, &mut budget)?;
+        budget.reserve(8 * matrix.rows() as u64)?;
         let mut v: Vec<f64> = scale.iter().map(|scale| 1.0 / scale).collect();
-        let mut sizes = vec![LevelSize::of(&matrix)];
-        let entries_max = COMPLEXITY_MAX * matrix.entries() as u64;
+        let mut level_sizes = vec![LevelSize::from_matrix(&matrix)];
+        let max_entries = MAX_OPERATOR_COMPLEXITY * matrix.entries() as u64;
         let (strength, relative) = match symmetry {
-            Symmetry::Symmetric => (STRENGTH, RELATIVE),
-            Symmetry::General => (STRENGTH_GENERAL, RELATIVE_GENERAL),
+            Symmetry::Symmetric => (STRENGTH_THRESHOLD, RELATIVE_THRESHOLD),
+            Symmetry::General => (STRENGTH_THRESHOLD_GENERAL, RELATIVE_THRESHOLD_GENERAL),
         };
         let mut levels = vec![];
         let coarsest = loop {
-            let number = levels.len();
-            if matrix.rows() <= DENSE_ROWS_MAX {
+            let depth = levels.len();
+            if matrix.rows() <= MAX_DENSE_ROWS {
                 let n = matrix.rows();
-                ledger.take(DenseFactor::bytes_of(n) + 8 * n as u64)?;
-                let factor = DenseFactor::compute(&matrix, symmetry, number)?;
-                ledger.give_back(matrix.bytes());
+                budget.reserve(DenseFactor::predicted_bytes(n) + 8 * n as u64)?;
+                let factor = DenseFactor::compute(&matrix, symmetry, depth)?;
+                budget.release(matrix.bytes());
                 break Some(factor);
             }
-            let threshold = strength * 0.5_f32.powi(number as i32);
-            ledger.take(8 * matrix.rows() as u64)?;
+            let threshold = strength * 0.5_f32.powi(depth as i32);
+            budget.reserve(8 * matrix.rows() as u64)?;
             let thresholds = thresholds(&matrix, threshold, relative);
             let aggregates = aggregate(&matrix, &v, &thresholds);
             if aggregates.count == 0 {
-                levels.push(Level::new(matrix, None, &mut ledger)?);
+                levels.push(Level::new(matrix, None, &mut budget)?);
                 break None;
             }
             let coarse_rows = aggregates.count;
-            let smoothed = |matrix: &UnitMatrix, ledger: &mut Ledger| {
+            let smoothed = |matrix: &LevelMatrix, budget: &mut MemoryBudget| {
                 let (by_rows, coarse_v) =
-                    SparseRows::smoothed(matrix, &aggregates, &v, &thresholds, ledger)?;
+                    SparseRows::smoothed_prolongator(matrix, &aggregates, &v, &thresholds, budget)?;
                 let bytes = SparseRows::bytes(coarse_rows, by_rows.cols.len());
-                ledger.take(bytes)?;
-                let transfer = Transfer::of(&by_rows, coarse_rows);
-                Ok::<_, AmgRefusal>((transfer, by_rows, coarse_v))
+                budget.reserve(bytes)?;
+                let transfer = Transfer::from_rows(&by_rows, coarse_rows);
+                Ok::<_, AmgError>((transfer, by_rows, coarse_v))
             };
-            let (mut prolongation, by_rows, coarse_v) = smoothed(&matrix, &mut ledger)?;
-            let by_rows_bytes = SparseRows::bytes(by_rows.count(), by_rows.cols.len());
-            let mut averaging = match symmetry {
+            let (mut prolongation, by_rows, coarse_v) = smoothed(&matrix, &mut budget)?;
+            let by_rows_bytes = SparseRows::bytes(by_rows.row_count(), by_rows.cols.len());
+            let mut restriction = match symmetry {
                 Symmetry::Symmetric => None,
                 Symmetry::General => {
-                    let transposed = matrix.transposed(&mut ledger)?;
-                    let (averaging, by_rows, coarse_v) = smoothed(&transposed, &mut ledger)?;
-                    ledger.give_back(transposed.bytes() + 8 * coarse_v.len() as u64);
-                    ledger.give_back(SparseRows::bytes(by_rows.count(), by_rows.cols.len()));
-                    Some(averaging)
+                    let transposed = matrix.transposed(&mut budget)?;
+                    let (restriction, by_rows, coarse_v) = smoothed(&transposed, &mut budget)?;
+                    budget.release(transposed.bytes() + 8 * coarse_v.len() as u64);
+                    budget.release(SparseRows::bytes(by_rows.row_count(), by_rows.cols.len()));
+                    Some(restriction)
                 }
             };
-            let above: u64 = sizes.iter().map(|size| size.entries as u64).sum();
-            let check = |entries: u64| match above + entries > entries_max {
+            let finer_entries: u64 = level_sizes.iter().map(|size| size.entries as u64).sum();
+            let check = |entries: u64| match finer_entries + entries > max_entries {
                 true => {
-                    let (level, limit) = (number + 1, COMPLEXITY_MAX);
-                    Err(AmgRefusal::Densified { level, entries: above + entries, limit })
+                    let (level, limit) = (depth + 1, MAX_OPERATOR_COMPLEXITY);
+                    Err(AmgError::ExcessiveFill { level, entries: finer_entries + entries, limit })
                 }
                 false => Ok(()),
             };
             let product = triple_product(
                 &matrix,
-                averaging.as_ref().unwrap_or(&prolongation),
+                restriction.as_ref().unwrap_or(&prolongation),
                 &by_rows,
                 coarse_rows,
-                &mut ledger,
+                &mut budget,
                 check,
             )?;
             drop(by_rows);
-            ledger.give_back(by_rows_bytes);
-            ledger.give_back(16 * matrix.rows() as u64);
+            budget.release(by_rows_bytes);
+            budget.release(16 * matrix.rows() as u64);
             let (coarse, coarse_scale) =
-                UnitMatrix::of_product(&product, aggregates.count, number + 1, &mut ledger)?;
-            ledger.give_back(product.bytes() + 8 * coarse_scale.len() as u64);
+                LevelMatrix::from_product(&product, aggregates.count, depth + 1, &mut budget)?;
+            budget.release(product.bytes() + 8 * coarse_scale.len() as u64);
             prolongation.scale_columns(&coarse_scale);
-            if let Some(averaging) = &mut averaging {
-                averaging.scale_columns(&coarse_scale);
+            if let Some(restriction) = &mut restriction {
+                restriction.scale_columns(&coarse_scale);
             }
             v = std::iter::zip(coarse_v, coarse_scale).map(|(v, scale)| v / scale).collect();
-            sizes.push(LevelSize::of(&coarse));
-            let transfers = Some(Transfers { prolongation, averaging });
-            levels.push(Level::new(matrix, transfers, &mut ledger)?);
+            level_sizes.push(LevelSize::from_matrix(&coarse));
+            let transfers = Some(Transfers { prolongation, restriction });
+            levels.push(Level::new(matrix, transfers, &mut budget)?);
             matrix = coarse;
         };
         let coarsest_rows = match &coarsest {
             Some(factor) => factor.rows(),
             None => 0,
         };
-        ledger.give_back(8 * v.len() as u64);
-        let longest = levels.first().map_or(0, |level: &Level| level.x.len());
-        ledger.take(4 * longest as u64)?;
+        budget.release(8 * v.len() as u64);
+        let max_level_rows = levels.first().map_or(0, |level: &Level| level.x.len());
+        budget.reserve(4 * max_level_rows as u64)?;
         Ok(Self {
             scale,
             levels,
-            residual: huge_pages::filled(0.0, longest),
+            residual: huge_pages::filled(0.0, max_level_rows),
             coarsest,
             coarsest_b: vec![0.0; coarsest_rows],
             coarsest_x: vec![0.0; coarsest_rows],
-            sizes,
-            memory_bytes: ledger.held_bytes(),
-            peak_bytes: ledger.peak_bytes(),
+            level_sizes,
+            memory_bytes: budget.used_bytes(),
+            peak_bytes: budget.peak_bytes(),
         })
     }
 
@@ -212,7 +212,7 @@ impl Hierarchy {
 
     /// What a set-up is expected to cost.
     pub fn build_work(nonzeros: u64) -> Work {
-        let nonzeros = nonzeros.saturating_mul(SET_UP_PASSES);
+        let nonzeros = nonzeros.saturating_mul(SETUP_PASSES);
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
@@ -227,25 +227,25 @@ impl Hierarchy {
     pub fn apply(&mut self, r: &[f64], z: &mut [f64]) {
         let n = self.scale.len();
         assert!(r.len() == n && z.len() == n, "vectors have the length of the matrix");
-        let largest = largest_product(r, &self.scale);
+        let largest = max_abs_product(r, &self.scale);
         if largest == 0.0 {
             return z.fill(0.0);
         }
         if !largest.is_finite() {
             return z.fill(f64::NAN);
         }
-        let (down, up) = powers_of_two(largest);
+        let (scale_down, scale_up) = power_of_two_scales(largest);
         let Self { scale, levels, residual, coarsest, coarsest_b, coarsest_x, .. } = self;
-        let input = |i: usize| (r[i] * scale[i] * down) as f32;
+        let input = |i: usize| (r[i] * scale[i] * scale_down) as f32;
         if levels.is_empty() {
             for (i, b) in coarsest_b.iter_mut().enumerate() {
                 *b = input(i);
             }
         }
-        for number in 0..levels.len() {
-            let (above, below) = levels.split_at_mut(number + 1);
-            let Level { matrix, transfers, b, x } = &mut above[number];
-            match number {
+        for depth in 0..levels.len() {
+            let (finer, coarser) = levels.split_at_mut(depth + 1);
+            let Level { matrix, transfers, b, x } = &mut finer[depth];
+            match depth {
                 0 => {
                     let load = |i: usize| {
                         b[i] = input(i);
@@ -255,46 +255,46 @@ impl Hierarchy {
                 }
                 _ => cycle::sweep_forward(matrix, |i| b[i], x),
             }
-            let coarse_b = below.first_mut().map_or(&mut *coarsest_b, |next| &mut next.b);
-            if let Some(Transfers { prolongation, averaging }) = transfers {
+            let coarse_b = coarser.first_mut().map_or(&mut *coarsest_b, |next| &mut next.b);
+            if let Some(Transfers { prolongation, restriction }) = transfers {
                 let residual = &mut residual[..x.len()];
                 cycle::residual(matrix, x, residual);
-                cycle::restrict(averaging.as_ref().unwrap_or(prolongation), residual, coarse_b);
+                cycle::restrict(restriction.as_ref().unwrap_or(prolongation), residual, coarse_b);
             }
         }
         if let Some(factor) = coarsest {
             factor.solve(coarsest_b, coarsest_x);
         }
-        for number in (0..levels.len()).rev() {
-            let (above, below) = levels.split_at_mut(number + 1);
-            let Level { matrix, transfers, b, x } = &mut above[number];
-            let coarse_x = below.first().map_or(&*coarsest_x, |next| &next.x);
+        for depth in (0..levels.len()).rev() {
+            let (finer, coarser) = levels.split_at_mut(depth + 1);
+            let Level { matrix, transfers, b, x } = &mut finer[depth];
+            let coarse_x = coarser.first().map_or(&*coarsest_x, |next| &next.x);
             if let Some(transfers) = transfers {
                 cycle::prolong(&transfers.prolongation, coarse_x, x);
             }
-            match number {
+            match depth {
                 0 => cycle::sweep_backward(matrix, b, x, |i, x| {
-                    z[i] = f64::from(x) * scale[i] * up;
+                    z[i] = f64::from(x) * scale[i] * scale_up;
                 }),
                 _ => cycle::sweep_backward(matrix, b, x, |_, _| {}),
             }
         }
         if levels.is_empty() {
             for (i, z) in z.iter_mut().enumerate() {
-                *z = f64::from(coarsest_x[i]) * scale[i] * up;
+                *z = f64::from(coarsest_x[i]) * scale[i] * scale_up;
             }
         }
     }
 
     /// The levels from `A` down.
-    pub fn sizes(&self) -> &[LevelSize] {
-        &self.sizes
+    pub fn level_sizes(&self) -> &[LevelSize] {
+        &self.level_sizes
     }
 
     /// Entries of all levels over those of `A`.
     pub fn operator_complexity(&self) -> f64 {
-        let entries: usize = self.sizes.iter().map(|size| size.entries).sum();
-        entries as f64 / self.sizes[0].entries as f64
+        let entries: usize = self.level_sizes.iter().map(|size| size.entries).sum();
+        entries as f64 / self.level_sizes[0].entries as f64
     }
 
     /// The work of one [`apply`](Self::apply).
@@ -322,12 +322,12 @@ impl Hierarchy {
 
 impl Level {
     fn new(
-        matrix: UnitMatrix,
+        matrix: LevelMatrix,
         transfers: Option<Transfers>,
-        ledger: &mut Ledger,
-    ) -> Result<Self, AmgRefusal> {
+        budget: &mut MemoryBudget,
+    ) -> Result<Self, AmgError> {
         let n = matrix.rows();
-        ledger.take(8 * n as u64)?;
+        budget.reserve(8 * n as u64)?;
         let (b, x) = (huge_pages::filled(0.0, n), huge_pages::filled(0.0, n));
         Ok(Self { matrix, transfers, b, x })
     }
@@ -336,19 +336,19 @@ impl Level {
 impl Transfers {
     /// Entries that a cycle reads.
     fn entries(&self) -> usize {
-        let down = self.averaging.as_ref().unwrap_or(&self.prolongation);
-        self.prolongation.rows.cols.len() + down.rows.cols.len()
+        let restriction = self.restriction.as_ref().unwrap_or(&self.prolongation);
+        self.prolongation.rows.cols.len() + restriction.rows.cols.len()
     }
 }
 
 impl LevelSize {
-    fn of(matrix: &UnitMatrix) -> Self {
+    fn from_matrix(matrix: &LevelMatrix) -> Self {
         Self { rows: matrix.rows(), entries: matrix.entries() }
     }
 }
 
 /// `max |rᵢ sᵢ|`, NaN when any is.
-fn largest_product(r: &[f64], s: &[f64]) -> f64 {
+fn max_abs_product(r: &[f64], s: &[f64]) -> f64 {
     // Without the sign, bit patterns are ordered as the numbers are, with NaN above infinity.
     let bits = |r: f64, s: f64| (r * s).to_bits() & !(1 << 63);
     let mut lanes = [0_u64; 4];
@@ -363,7 +363,7 @@ fn largest_product(r: &[f64], s: &[f64]) -> f64 {
 }
 
 /// A power of two that brings `largest` near 1, and its inverse.
-fn powers_of_two(largest: f64) -> (f64, f64) {
+fn power_of_two_scales(largest: f64) -> (f64, f64) {
     let exponent = (largest.to_bits() >> 52) as i32 - 1023;
     let exponent = exponent.clamp(-1022, 1022);
     let power = |exponent: i32| f64::from_bits(((exponent + 1023) as u64) << 52);

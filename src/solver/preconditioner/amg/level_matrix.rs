@@ -1,8 +1,8 @@
 //! The matrix of one level: f32, unit diagonal, its two strict triangles apart, as the smoother reads them.
 
-use super::blocks::Blocks;
-use super::memory::Ledger;
-use super::refusal::AmgRefusal;
+use super::blocks::BlockedRows;
+use super::budget::MemoryBudget;
+use super::error::AmgError;
 use crate::sparse::huge_pages;
 use crate::sparse::system::Rows;
 
@@ -18,19 +18,19 @@ pub enum Symmetry {
 /// singular matrix indefinite: it moves eigenvalues by up to 2⁻²⁴ times a row's weight, this moves them
 /// up by 2⁻²².
 /// Jumps of 10⁶ and more between coefficients therefore cost iterations.
-const SHRINK: f64 = 1.0 - 1.0 / 4_194_304.0;
+const SHRINK_FACTOR: f64 = 1.0 - 1.0 / 4_194_304.0;
 
 /// Scaled entries below this count as zero: products of two would leave the range of f32.
-const TINY: f64 = 1e-18;
+const DROP_THRESHOLD: f64 = 1e-18;
 
 /// Largest scaled entry of a matrix that need not be definite: products of two stay in the range of f32.
-const GENERAL_MAX: f64 = 1e18;
+const MAX_GENERAL_ENTRY: f64 = 1e18;
 
 /// Largest scaled entry of a definite matrix, with room for the rounding of its entries.
-const DEFINITE_MAX: f64 = 1.0 + 1e-12;
+const MAX_DEFINITE_ENTRY: f64 = 1.0 + 1e-12;
 
 /// Positive entries beyond this share of the weight off the diagonal make constants useless.
-const POSITIVE_SHARE_MAX: f64 = 0.3;
+const MAX_POSITIVE_FRACTION: f64 = 0.3;
 
 /// Compressed rows in f32.
 #[derive(Debug, Default)]
@@ -42,45 +42,49 @@ pub(super) struct SparseRows {
 
 /// `I + L + U`, n by n; columns ascend in the triangles.
 #[derive(Debug)]
-pub(super) struct UnitMatrix {
+pub(super) struct LevelMatrix {
     pub lower: SparseRows,
     pub upper: SparseRows,
 }
 
 impl SparseRows {
-    fn with_room(rows: usize, entries: usize) -> Self {
+    fn with_capacity(rows: usize, entries: usize) -> Self {
         let mut pointers = Vec::with_capacity(rows + 1);
         pointers.push(0);
-        Self { pointers, cols: huge_pages::room(entries), values: huge_pages::room(entries) }
+        Self {
+            pointers,
+            cols: huge_pages::with_capacity(entries),
+            values: huge_pages::with_capacity(entries),
+        }
     }
 
-    /// The transpose of a matrix with `cols_count` columns; columns ascend in its rows.
-    pub fn transposed(&self, cols_count: usize) -> Self {
-        let mut pointers = vec![0_u32; cols_count + 1];
+    /// The transpose of a matrix with `col_count` columns; columns ascend in its rows.
+    pub fn transposed(&self, col_count: usize) -> Self {
+        let mut pointers = vec![0_u32; col_count + 1];
         for &col in &self.cols {
             pointers[col as usize + 1] += 1;
         }
-        for at in 0..cols_count {
-            pointers[at + 1] += pointers[at];
+        for j in 0..col_count {
+            pointers[j + 1] += pointers[j];
         }
         let mut next = pointers.clone();
         let entries = self.cols.len();
         let mut cols = huge_pages::filled(0_u32, entries);
         let mut values = huge_pages::filled(0.0_f32, entries);
-        for row in 0..self.count() {
-            let (found, factors) = self.row(row);
-            for (&col, &factor) in found.iter().zip(factors) {
-                let to = &mut next[col as usize];
-                cols[*to as usize] = row as u32;
-                values[*to as usize] = factor;
-                *to += 1;
+        for row in 0..self.row_count() {
+            let (row_cols, row_values) = self.row(row);
+            for (&col, &value) in row_cols.iter().zip(row_values) {
+                let slot = &mut next[col as usize];
+                cols[*slot as usize] = row as u32;
+                values[*slot as usize] = value;
+                *slot += 1;
             }
         }
         Self { pointers, cols, values }
     }
 
     /// Rows.
-    pub fn count(&self) -> usize {
+    pub fn row_count(&self) -> usize {
         self.pointers.len() - 1
     }
 
@@ -107,7 +111,7 @@ impl SparseRows {
     }
 }
 
-impl UnitMatrix {
+impl LevelMatrix {
     /// `S A S` with `S = diag(A)^(−1/2)`, and the diagonal of `S`, length n. Two passes over `A`.
     ///
     /// # Errors
@@ -116,27 +120,29 @@ impl UnitMatrix {
     pub fn scaled(
         rows: Rows<'_>,
         symmetry: Symmetry,
-        ledger: &mut Ledger,
-    ) -> Result<(Self, Vec<f64>), AmgRefusal> {
+        budget: &mut MemoryBudget,
+    ) -> Result<(Self, Vec<f64>), AmgError> {
         let n = rows.count();
-        ledger.take(8 * n as u64)?;
-        let mut scale: Vec<f64> = huge_pages::room(n);
+        budget.reserve(8 * n as u64)?;
+        let mut scale: Vec<f64> = huge_pages::with_capacity(n);
         for row in 0..n {
             let value = rows.diagonal(row).unwrap_or(0.0);
-            let inverse_root = 1.0 / value.sqrt();
-            if value <= 0.0 || !inverse_root.is_finite() {
-                return Err(AmgRefusal::Diagonal { row, value });
+            let inverse_sqrt = 1.0 / value.sqrt();
+            if value <= 0.0 || !inverse_sqrt.is_finite() {
+                return Err(AmgError::NonPositiveDiagonal { row, value });
             }
-            scale.push(inverse_root);
+            scale.push(inverse_sqrt);
         }
-        let lower: usize = (0..n).map(|row| left_of_diagonal(rows.cols(row), row)).sum();
+        let lower: usize = (0..n).map(|row| lower_count(rows.cols(row), row)).sum();
         let upper = rows.values.len() - n - lower;
-        ledger.take(SparseRows::bytes(n, lower) + SparseRows::bytes(n, upper))?;
-        let mut matrix =
-            Self { lower: SparseRows::with_room(n, lower), upper: SparseRows::with_room(n, upper) };
+        budget.reserve(SparseRows::bytes(n, lower) + SparseRows::bytes(n, upper))?;
+        let mut matrix = Self {
+            lower: SparseRows::with_capacity(n, lower),
+            upper: SparseRows::with_capacity(n, upper),
+        };
         let limit = match symmetry {
-            Symmetry::Symmetric => DEFINITE_MAX,
-            Symmetry::General => GENERAL_MAX,
+            Symmetry::Symmetric => MAX_DEFINITE_ENTRY,
+            Symmetry::General => MAX_GENERAL_ENTRY,
         };
         let (mut positive, mut negative) = (0.0, 0.0);
         for row in 0..n {
@@ -146,12 +152,12 @@ impl UnitMatrix {
                     continue;
                 }
                 let scaled = value * scale[row] * scale[col as usize];
-                if scaled.abs() < TINY {
+                if scaled.abs() < DROP_THRESHOLD {
                     continue;
                 }
                 if scaled.is_nan() || scaled.abs() > limit {
                     let (col, ratio) = (col as usize, scaled.abs());
-                    return Err(AmgRefusal::OffDiagonal { row, col, ratio, limit });
+                    return Err(AmgError::LargeOffDiagonal { row, col, ratio, limit });
                 }
                 positive += scaled.max(0.0);
                 negative -= scaled.min(0.0);
@@ -159,9 +165,9 @@ impl UnitMatrix {
             }
             matrix.end_row();
         }
-        let share = if positive > 0.0 { positive / (positive + negative) } else { 0.0 };
-        if share > POSITIVE_SHARE_MAX {
-            return Err(AmgRefusal::PositiveOffDiagonals { share, limit: POSITIVE_SHARE_MAX });
+        let fraction = if positive > 0.0 { positive / (positive + negative) } else { 0.0 };
+        if fraction > MAX_POSITIVE_FRACTION {
+            return Err(AmgError::PositiveOffDiagonals { fraction, limit: MAX_POSITIVE_FRACTION });
         }
         Ok((matrix, scale))
     }
@@ -170,41 +176,43 @@ impl UnitMatrix {
     ///
     /// # Errors
     /// A diagonal entry is not positive, so that the matrix is not an M-matrix nor definite; or memory.
-    pub fn of_product(
-        product: &Blocks<f64>,
+    pub fn from_product(
+        product: &BlockedRows<f64>,
         n: usize,
         level: usize,
-        ledger: &mut Ledger,
-    ) -> Result<(Self, Vec<f64>), AmgRefusal> {
-        ledger.take(8 * n as u64)?;
+        budget: &mut MemoryBudget,
+    ) -> Result<(Self, Vec<f64>), AmgError> {
+        budget.reserve(8 * n as u64)?;
         let mut scale = Vec::with_capacity(n);
         let mut lower = 0;
         for row in 0..n {
             let (cols, values) = product.row(row);
-            let left = left_of_diagonal(cols, row);
-            let pivot = match cols.get(left) {
-                Some(&col) if col as usize == row => values[left],
+            let diagonal_index = lower_count(cols, row);
+            let pivot = match cols.get(diagonal_index) {
+                Some(&col) if col as usize == row => values[diagonal_index],
                 _ => 0.0,
             };
             if !(pivot > 0.0 && pivot.is_finite()) {
-                return Err(AmgRefusal::Indefinite { level, row, pivot });
+                return Err(AmgError::Indefinite { level, row, pivot });
             }
-            lower += left;
+            lower += diagonal_index;
             scale.push(1.0 / pivot.sqrt());
         }
         let upper = product.entries() - n - lower;
-        ledger.take(SparseRows::bytes(n, lower) + SparseRows::bytes(n, upper))?;
-        let mut matrix =
-            Self { lower: SparseRows::with_room(n, lower), upper: SparseRows::with_room(n, upper) };
+        budget.reserve(SparseRows::bytes(n, lower) + SparseRows::bytes(n, upper))?;
+        let mut matrix = Self {
+            lower: SparseRows::with_capacity(n, lower),
+            upper: SparseRows::with_capacity(n, upper),
+        };
         for row in 0..n {
             let (cols, values) = product.row(row);
             for (&col, &value) in cols.iter().zip(values) {
                 let scaled = value * scale[row] * scale[col as usize];
-                if col as usize == row || scaled.abs() < TINY {
+                if col as usize == row || scaled.abs() < DROP_THRESHOLD {
                     continue;
                 }
-                if scaled.is_nan() || scaled.abs() > GENERAL_MAX {
-                    return Err(AmgRefusal::Indefinite {
+                if scaled.is_nan() || scaled.abs() > MAX_GENERAL_ENTRY {
+                    return Err(AmgError::Indefinite {
                         level,
                         row,
                         pivot: 1.0 / scale[row].powi(2),
@@ -219,7 +227,7 @@ impl UnitMatrix {
 
     #[inline(always)]
     fn push(&mut self, row: usize, col: u32, scaled: f64) {
-        let value = (scaled * SHRINK) as f32;
+        let value = (scaled * SHRINK_FACTOR) as f32;
         match (col as usize) < row {
             true => self.lower.push(col, value),
             false => self.upper.push(col, value),
@@ -234,9 +242,9 @@ impl UnitMatrix {
     /// The transpose.
     ///
     /// # Errors
-    /// [`AmgRefusal::OutOfMemoryBudget`].
-    pub fn transposed(&self, ledger: &mut Ledger) -> Result<Self, AmgRefusal> {
-        ledger.take(self.bytes())?;
+    /// [`AmgError::OutOfMemoryBudget`].
+    pub fn transposed(&self, budget: &mut MemoryBudget) -> Result<Self, AmgError> {
+        budget.reserve(self.bytes())?;
         let n = self.rows();
         Ok(Self { lower: self.upper.transposed(n), upper: self.lower.transposed(n) })
     }
@@ -260,13 +268,13 @@ impl UnitMatrix {
 
     /// The entries of one row off the diagonal, columns ascending.
     #[inline(always)]
-    pub fn beside_diagonal(&self, row: usize) -> impl Iterator<Item = (u32, f32)> {
+    pub fn off_diagonal(&self, row: usize) -> impl Iterator<Item = (u32, f32)> {
         let pairs =
             |(cols, values)| std::iter::zip(cols, values).map(|(&col, &value)| (col, value));
         pairs(self.lower.row(row)).chain(pairs(self.upper.row(row)))
     }
 
-    /// Bytes that [`scaled`](Self::scaled) and [`of_product`](Self::of_product) counted, without the
+    /// Bytes that [`scaled`](Self::scaled) and [`from_product`](Self::from_product) counted, without the
     /// scaling.
     pub fn bytes(&self) -> u64 {
         let triangle =
@@ -276,9 +284,9 @@ impl UnitMatrix {
 }
 
 /// How many ascending columns lie left of the diagonal.
-fn left_of_diagonal(cols: &[u32], row: usize) -> usize {
-    const SHORT: usize = 32;
-    match cols.len() <= SHORT {
+fn lower_count(cols: &[u32], row: usize) -> usize {
+    const MAX_LINEAR_SCAN_LEN: usize = 32;
+    match cols.len() <= MAX_LINEAR_SCAN_LEN {
         true => cols.iter().map(|&col| usize::from((col as usize) < row)).sum(),
         false => cols.partition_point(|&col| (col as usize) < row),
     }

@@ -10,15 +10,15 @@
 
 mod aggregation;
 mod blocks;
+mod budget;
 mod coarsest;
 mod cycle;
+mod error;
 mod galerkin;
 mod hierarchy;
 mod level_matrix;
-mod memory;
 mod prolongation;
-mod refusal;
 
+pub use error::AmgError;
 pub use hierarchy::Hierarchy;
 pub use level_matrix::Symmetry;
-pub use refusal::AmgRefusal;

@@ -13,14 +13,14 @@ pub(crate) fn two_sum(a: f64, b: f64) -> (f64, f64) {
 /// `start − Σ aᵢ xᵢ`, as if it was computed with twice the digits and rounded once.
 #[inline(always)]
 pub(crate) fn subtract_products(start: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
-    let (mut sum, mut lost) = (start, 0.0);
+    let (mut sum, mut error) = (start, 0.0);
     for (a, x) in terms {
         let product = a * x;
-        let (next, lost_in_sum) = two_sum(sum, -product);
-        lost += lost_in_sum - a.mul_add(x, -product);
+        let (next, sum_error) = two_sum(sum, -product);
+        error += sum_error - a.mul_add(x, -product);
         sum = next;
     }
-    sum + lost
+    sum + error
 }
 
 #[cfg(test)]
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cancels_is_not_lost() {
+    fn compensated_sum_survives_cancellation() {
         // 1 + 2⁻⁶⁰ − 1 · 1, and a product whose last bits alone are left.
         assert_eq!(
             subtract_products(1.0, [(1.0, 1.0), (-1.0, 2.0_f64.powi(-60))].into_iter()),

@@ -1,6 +1,6 @@
 //! Passes over whole vectors, each fused with the sums that fall out of it.
 
-use crate::sparse::kernel::{CHUNK, add_in_order, fold_chunks, is_parallel};
+use crate::sparse::kernel::{CHUNK, fold_chunks, is_parallel, sum_in_order};
 use crate::sparse::parallel::prelude::*;
 
 /// Sum over `part` of `term(offset)`, in eight interleaved lanes that the compiler can vectorise. The
@@ -8,14 +8,14 @@ use crate::sparse::parallel::prelude::*;
 #[inline(always)]
 pub(crate) fn chunk_sum(len: usize, term: impl Fn(usize) -> f64) -> f64 {
     let mut lanes = [0.0; 8];
-    let whole = len - len % 8;
-    for start in (0..whole).step_by(8) {
+    let body_len = len - len % 8;
+    for start in (0..body_len).step_by(8) {
         for (lane, sum) in lanes.iter_mut().enumerate() {
             *sum += term(start + lane);
         }
     }
     let mut rest = 0.0;
-    for offset in whole..len {
+    for offset in body_len..len {
         rest += term(offset);
     }
     let [a, b, c, d, e, f, g, h] = lanes;
@@ -30,10 +30,10 @@ pub(crate) fn dot(x: &[f64], y: &[f64]) -> f64 {
         [chunk_sum(a.len(), |i| a[i] * b[i])]
     };
     let [sum] = if !is_parallel(x.len()) {
-        add_in_order(x.chunks(CHUNK).zip(y.chunks(CHUNK)).map(part))
+        sum_in_order(x.chunks(CHUNK).zip(y.chunks(CHUNK)).map(part))
     } else {
         let sums: Vec<[f64; 1]> = x.par_chunks(CHUNK).zip(y.par_chunks(CHUNK)).map(part).collect();
-        add_in_order(sums.into_iter())
+        sum_in_order(sums.into_iter())
     };
     sum
 }
@@ -67,8 +67,8 @@ pub(crate) fn max_abs(x: &[f64]) -> f64 {
     // Without the sign, bit patterns are ordered as the numbers are, with NaN above infinity.
     let bits = |value: &f64| value.to_bits() & !(1 << 63);
     let mut lanes = [0_u64; 4];
-    let (whole, rest) = x.as_chunks::<4>();
-    for group in whole {
+    let (groups, rest) = x.as_chunks::<4>();
+    for group in groups {
         for (lane, value) in lanes.iter_mut().zip(group) {
             *lane = bits(value).max(*lane);
         }
@@ -108,15 +108,15 @@ pub(crate) fn add_scaled_square(y: &mut [f64], a: f64, x: &[f64]) -> f64 {
 /// `vₖ · w` for every `k`, and `w · w`. Reads each `vₖ` once and `w` once for four of them.
 pub(crate) fn dots_and_square(vectors: &[Vec<f64>], w: &[f64]) -> (Vec<f64>, f64) {
     assert!(vectors.iter().all(|v| v.len() == w.len()));
-    let chunk = |(number, w): (usize, &[f64])| {
-        let start = number * CHUNK;
+    let chunk = |(index, w): (usize, &[f64])| {
+        let start = index * CHUNK;
         let mut sums = Vec::with_capacity(vectors.len() + 1);
         for group in vectors.chunks(4) {
             match group {
                 [a, b, c, d] => sums.extend(group_dots([a, b, c, d], start, w)),
                 [a, b, c] => sums.extend(group_dots([a, b, c], start, w)),
                 [a, b] => sums.extend(group_dots([a, b], start, w)),
-                few => few.iter().for_each(|v| sums.extend(group_dots([v], start, w))),
+                remainder => remainder.iter().for_each(|v| sums.extend(group_dots([v], start, w))),
             }
         }
         sums.push(chunk_sum(w.len(), |i| w[i] * w[i]));
@@ -140,8 +140,8 @@ pub(crate) fn dots_and_square(vectors: &[Vec<f64>], w: &[f64]) -> (Vec<f64>, f64
 fn group_dots<const K: usize>(vectors: [&Vec<f64>; K], start: usize, w: &[f64]) -> [f64; K] {
     let parts = vectors.map(|v| &v[start..start + w.len()]);
     let mut lanes = [[0.0; 4]; K];
-    let whole = w.len() - w.len() % 4;
-    for first in (0..whole).step_by(4) {
+    let body_len = w.len() - w.len() % 4;
+    for first in (0..body_len).step_by(4) {
         for (lanes, part) in lanes.iter_mut().zip(&parts) {
             for (lane, sum) in lanes.iter_mut().enumerate() {
                 *sum += part[first + lane] * w[first + lane];
@@ -149,7 +149,7 @@ fn group_dots<const K: usize>(vectors: [&Vec<f64>; K], start: usize, w: &[f64]) 
         }
     }
     std::array::from_fn(|k| {
-        let rest: f64 = (whole..w.len()).map(|i| parts[k][i] * w[i]).sum();
+        let rest: f64 = (body_len..w.len()).map(|i| parts[k][i] * w[i]).sum();
         let [a, b, c, d] = lanes[k];
         ((a + b) + (c + d)) + rest
     })
@@ -167,7 +167,9 @@ pub(crate) fn subtract_combination(w: &mut [f64], vectors: &[Vec<f64>], factors:
                 }
                 ([a, b, c], [e, f, g]) => subtract_group(w, start, [a, b, c], [e, f, g]),
                 ([a, b], [e, f]) => subtract_group(w, start, [a, b], [e, f]),
-                (few, c) => few.iter().zip(c).for_each(|(v, c)| subtract_group(w, start, [v], [c])),
+                (remainder, c) => {
+                    remainder.iter().zip(c).for_each(|(v, c)| subtract_group(w, start, [v], [c]))
+                }
             }
         }
         let w = &*w;
@@ -196,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocked_projections_agree_with_one_vector_at_a_time() {
+    fn blocked_projections_match_sequential() {
         for (len, count) in [(1, 1), (7, 3), (4_099, 4), (9_001, 9), (30_000, 5), (5, 0)] {
             let vector = |k: usize| (0..len).map(|i| ((i * (k + 2)) as f64).sin()).collect();
             let vectors: Vec<Vec<f64>> = (0..count).map(vector).collect();
@@ -206,16 +208,16 @@ mod tests {
             let near = |a: f64, b: f64| (a - b).abs() <= 1e-11 * len as f64;
             assert!(dots.iter().zip(&expected).all(|(a, b)| near(*a, *b)), "{len}, {count}");
             assert_eq!(square, dot(&w, &w));
-            let mut one_by_one = w.clone();
-            vectors.iter().zip(&dots).for_each(|(v, c)| add_scaled(&mut one_by_one, -c, v));
-            let left = subtract_combination(&mut w, &vectors, &dots);
-            assert_eq!(w, one_by_one, "{len}, {count}");
-            assert_eq!(left, dot(&w, &w));
+            let mut sequential = w.clone();
+            vectors.iter().zip(&dots).for_each(|(v, c)| add_scaled(&mut sequential, -c, v));
+            let remaining_square = subtract_combination(&mut w, &vectors, &dots);
+            assert_eq!(w, sequential, "{len}, {count}");
+            assert_eq!(remaining_square, dot(&w, &w));
         }
     }
 
     #[test]
-    fn the_largest_entry_is_found_and_nan_counts_as_larger() {
+    fn max_abs_propagates_nan() {
         assert_eq!(max_abs(&[]), 0.0);
         assert_eq!(max_abs(&[1.0, -7.0, 3.0, 0.0, -0.5]), 7.0);
         assert_eq!(max_abs(&[f64::NEG_INFINITY, 1.0]), f64::INFINITY);

@@ -2,109 +2,112 @@
 
 use serde_json::json;
 
-use crate::http::access::{Guarded, Key, UNLIMITED, code_of};
+use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::http::openid_provider::{
-    Algorithm, Counts, KeyChange, OpenIdProvider, Signature, TokenRequest,
+    Algorithm, KeyRotation, OpenIdProvider, RequestCounts, Signature, TokenRequest,
 };
 
 /// A server that takes the signed tokens of a provider, and asks it about others.
-fn guarded(provider: &OpenIdProvider) -> Guarded {
-    let (issuer, introspection) = (&provider.issuer, provider.introspection());
-    let rest = format!(
+fn start_server(provider: &OpenIdProvider) -> AuthServer {
+    let (issuer, introspection) = (&provider.issuer, provider.introspection_url());
+    let extra_config = format!(
         "issuers: [{{issuer: \"{issuer}\", audience: weir, tenant_claim: tenant, permissions: [read, solve]}}]
 introspection: {{url: \"{introspection}\", client_id: weir, client_secret: secret, tenant: grid, permissions: [read]}}
 {UNLIMITED}"
     );
-    Guarded::start(&[&Key::new("anna", "grid", "solve")], &rest)
+    AuthServer::start(&[&ApiKey::new("anna", "grid", "solve")], &extra_config)
 }
 
-fn status(guarded: &Guarded, token: &str) -> u16 {
-    guarded.ask("GET /api/v1/status", Some(&format!("Bearer {token}")), "").status
+fn status(server: &AuthServer, token: &str) -> u16 {
+    server.request("GET /api/v1/status", Some(&format!("Bearer {token}")), "").status
 }
 
-fn signed(provider: &OpenIdProvider, algorithm: Algorithm) -> String {
+fn signed_token(provider: &OpenIdProvider, algorithm: Algorithm) -> String {
     let (algorithm, tenant) = (Some(algorithm), Some("grid"));
     provider.token(&TokenRequest { algorithm, tenant, ..TokenRequest::default() })
 }
 
 #[test]
-fn signed_tokens_are_taken_through_a_change_of_keys() {
+fn signed_tokens_are_accepted_across_key_rotation() {
     let provider = OpenIdProvider::start();
-    let guarded = guarded(&provider);
-    let before = Algorithm::ALL.map(|algorithm| signed(&provider, algorithm));
+    let server = start_server(&provider);
+    let before = Algorithm::ALL.map(|algorithm| signed_token(&provider, algorithm));
     for token in &before {
-        assert_eq!(status(&guarded, token), 200);
+        assert_eq!(status(&server, token), 200);
     }
-    assert_eq!(provider.counts(), Counts { discovery: 1, jwks: 1, introspection: 0 });
-    provider.change_keys(KeyChange { keeps_old: true, names_algorithms: false });
+    assert_eq!(
+        provider.request_counts(),
+        RequestCounts { discovery: 1, jwks: 1, introspection: 0 }
+    );
+    provider.rotate_keys(KeyRotation { keeps_old: true, names_algorithms: false });
     for algorithm in Algorithm::ALL {
-        assert_eq!(status(&guarded, &signed(&provider, algorithm)), 200, "{algorithm:?}");
+        assert_eq!(status(&server, &signed_token(&provider, algorithm)), 200, "{algorithm:?}");
     }
     // Those before are still good, and the new keys were asked for once.
     for token in &before {
-        assert_eq!(status(&guarded, token), 200);
+        assert_eq!(status(&server, token), 200);
     }
-    assert_eq!(provider.counts().jwks, 2);
+    assert_eq!(provider.request_counts().jwks, 2);
     // Names of keys that nobody has make no traffic.
-    for at in 0..50 {
+    for index in 0..50 {
         let good = Signature::Good(Algorithm::Es256);
-        let token = provider.forge(good, &json!({ "kid": format!("none-{at}") }), &json!({}));
-        assert_eq!(status(&guarded, &token), 401);
+        let token = provider.forge(good, &json!({ "kid": format!("none-{index}") }), &json!({}));
+        assert_eq!(status(&server, &token), 401);
     }
-    assert!(provider.counts().jwks <= 6, "{:?}", provider.counts());
+    assert!(provider.request_counts().jwks <= 6, "{:?}", provider.request_counts());
 }
 
 #[test]
-fn an_opaque_token_is_asked_about_once_however_many_show_it() {
+fn opaque_token_is_introspected_once() {
     let provider = OpenIdProvider::start();
-    let guarded = guarded(&provider);
+    let server = start_server(&provider);
     let token = provider.token(&TokenRequest::default());
-    provider.hold();
+    provider.hold_responses();
     std::thread::scope(|scope| {
-        let asked =
-            (0..20).map(|_| scope.spawn(|| (0..50).all(|_| status(&guarded, &token) == 200)));
-        let asked: Vec<_> = asked.collect();
-        provider.release();
-        asked.into_iter().for_each(|asked| assert!(asked.join().unwrap()));
+        let requests =
+            (0..20).map(|_| scope.spawn(|| (0..50).all(|_| status(&server, &token) == 200)));
+        let requests: Vec<_> = requests.collect();
+        provider.release_responses();
+        requests.into_iter().for_each(|requests| assert!(requests.join().unwrap()));
     });
-    assert_eq!(provider.counts().introspection, 1);
+    assert_eq!(provider.request_counts().introspection, 1);
 }
 
 #[test]
-fn rights_and_tenants_are_those_that_a_token_names() {
+fn permissions_and_tenant_come_from_token_claims() {
     let provider = OpenIdProvider::start();
-    let guarded = guarded(&provider);
-    let session = guarded.open(&Key::new("anna", "grid", "solve"));
-    let ask = |line: String, tenant: Option<&str>, scope: Option<&str>| {
+    let server = start_server(&provider);
+    let session = server.open(&ApiKey::new("anna", "grid", "solve"));
+    let send = |request_line: String, tenant: Option<&str>, scope: Option<&str>| {
         let algorithm = Some(Algorithm::EdDsa);
         let token =
             provider.token(&TokenRequest { algorithm, tenant, scope, ..TokenRequest::default() });
-        let answer = guarded.ask(&line, Some(&format!("Bearer {token}")), "");
-        if answer.status < 300 { String::new() } else { code_of(&answer.json()) }
+        let response = server.request(&request_line, Some(&format!("Bearer {token}")), "");
+        if response.status < 300 { String::new() } else { problem_code(&response.json()) }
     };
-    let (read, end) =
+    let (read, delete) =
         (format!("GET /api/v1/sessions/{session}"), format!("DELETE /api/v1/sessions/{session}"));
-    assert_eq!(ask(read.clone(), Some("heat"), None), "unknown-session");
-    assert_eq!(ask(read.clone(), None, None), "invalid-credentials");
-    assert_eq!(ask(end.clone(), Some("grid"), Some("weir:read")), "insufficient-permissions");
-    assert_eq!(ask(read.clone(), Some("grid"), Some("weir:read weir:admin")), "");
+    assert_eq!(send(read.clone(), Some("heat"), None), "unknown-session");
+    assert_eq!(send(read.clone(), None, None), "invalid-credentials");
+    assert_eq!(send(delete.clone(), Some("grid"), Some("weir:read")), "insufficient-permissions");
+    assert_eq!(send(read.clone(), Some("grid"), Some("weir:read weir:admin")), "");
     // The file does not give it, whatever the token says.
     let costs = format!("POST /api/v1/sessions/{session}/costs");
-    assert_eq!(ask(costs, Some("grid"), Some("weir:change")), "insufficient-permissions");
-    assert_eq!(ask(end, Some("grid"), None), "");
+    assert_eq!(send(costs, Some("grid"), Some("weir:change")), "insufficient-permissions");
+    assert_eq!(send(delete, Some("grid"), None), "");
 }
 
 #[test]
-fn a_stream_ends_with_its_token_and_a_revoked_one_is_refused() {
+fn token_expiry_ends_stream_and_revoked_token_is_rejected() {
     let provider = OpenIdProvider::start();
-    let guarded = guarded(&provider);
-    let session = guarded.open(&Key::new("anna", "grid", "solve"));
-    let brief = provider.token(&TokenRequest { lifetime_s: 2, ..TokenRequest::default() });
-    let line = format!("GET /api/v1/sessions/{session}/stream");
-    let frames = guarded.ask(&line, Some(&format!("Bearer {brief}")), "").frames();
+    let server = start_server(&provider);
+    let session = server.open(&ApiKey::new("anna", "grid", "solve"));
+    let short_lived = provider.token(&TokenRequest { lifetime_s: 2, ..TokenRequest::default() });
+    let request_line = format!("GET /api/v1/sessions/{session}/stream");
+    let frames = server.request(&request_line, Some(&format!("Bearer {short_lived}")), "").frames();
     assert_eq!(frames.last().unwrap()["reason"], "access_ended");
-    assert_eq!(status(&guarded, &brief), 401);
+    assert_eq!(status(&server, &short_lived), 401);
     let revoked = provider.token(&TokenRequest::default());
     provider.revoke(&revoked);
-    assert_eq!(status(&guarded, &revoked), 401);
+    assert_eq!(status(&server, &revoked), 401);
 }

@@ -4,47 +4,48 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::live::{Judge, costs_path, dominant, open};
-use super::{NOBODY, pointers, refused};
+use super::live::{Oracle, costs_path, dominant_system, open};
+use super::{UNKNOWN_SESSION, pointers, post_rejected};
 use crate::http::client::post_json;
 use crate::http::server::TestServer;
 use crate::support::dense_solution;
 
-fn ask(address: SocketAddr, session: &str, members: Value) -> Value {
+fn query_entries(address: SocketAddr, session: &str, fields: Value) -> Value {
     let mut body = json!({"session_id": session});
-    body.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
-    let answer = post_json(address, "/api/v1/entries", &body.to_string());
-    assert_eq!(answer.status, 200);
-    answer.json()
+    body.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    let response = post_json(address, "/api/v1/entries", &body.to_string());
+    assert_eq!(response.status, 200);
+    response.json()
 }
 
-impl Judge {
+impl Oracle {
     /// Every entry lies within its bound, the elimination's own rounding aside.
-    fn check_entries(&self, answer: &Value, asked: &[usize], part: f64) {
+    fn check_entries(&self, response: &Value, indices: &[usize], tolerance: f64) {
         let x = dense_solution(&self.dense, &self.rhs).expect("the system can be solved");
-        let entries = answer["entries"].as_array().unwrap();
-        assert_eq!(entries.len(), asked.len(), "{answer}");
-        for (entry, &index) in entries.iter().zip(asked) {
+        let entries = response["entries"].as_array().unwrap();
+        assert_eq!(entries.len(), indices.len(), "{response}");
+        for (entry, &index) in entries.iter().zip(indices) {
             assert_eq!((&entry["entry"], &entry["end"]), (&json!(index), &json!("reached")));
             let (bound, value) = (&entry["error_bound"], entry["value"].as_f64().unwrap());
             assert_eq!(bound["kind"], "proven", "{entry}");
             let absolute = bound["absolute"].as_f64().unwrap();
             assert!((value - x[index]).abs() <= absolute + 1e-12, "{entry}, {}", x[index]);
-            assert!(absolute <= part * x[index].abs() * (1.0 + 1e-6), "{entry}");
+            assert!(absolute <= tolerance * x[index].abs() * (1.0 + 1e-6), "{entry}");
             assert!(entry["touched_entries"].as_u64().unwrap() > 0);
         }
     }
 }
 
 #[test]
-fn entries_count_the_changes_that_were_accepted_before_they_were_asked_for() {
+fn entry_queries_reflect_previously_accepted_updates() {
     let server = TestServer::start();
-    let system = dominant(200);
-    let mut judge = Judge::of(&system);
+    let system = dominant_system(200);
+    let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
-    let asked = [0, 199, 7, 7];
-    let first = ask(server.address, &session, json!({"entries": asked, "accuracy": 1e-6}));
-    judge.check_entries(&first, &asked, 1e-6);
+    let indices = [0, 199, 7, 7];
+    let first =
+        query_entries(server.address, &session, json!({"entries": indices, "accuracy": 1e-6}));
+    oracle.check_entries(&first, &indices, 1e-6);
     assert_eq!((&first["session_id"], &first["system_version"]), (&json!(session), &json!(0)));
     assert_eq!((&first["unknowns"], &first["setup"]), (&json!(200), &Value::Null));
     // New nonzeros and costs, asked for at once: nobody waits until they are worked in.
@@ -54,57 +55,63 @@ fn entries_count_the_changes_that_were_accepted_before_they_were_asked_for() {
             "delta_costs": {"indices": [row], "values": [2.5]},
             "matrix_updates": [{"row": row, "col": col, "new_value": value}],
         });
-        judge.rhs[row] += 2.5;
-        judge.dense[row][col] = value;
+        oracle.rhs[row] += 2.5;
+        oracle.dense[row][col] = value;
         let accepted = post_json(server.address, &costs_path(&session), &update.to_string());
         assert_eq!(accepted.json()["system_version"], version);
-        let asked = [row, col];
-        let answer = ask(server.address, &session, json!({"entries": asked, "accuracy": 1e-4}));
-        assert_eq!(answer["system_version"], version, "{answer}");
-        judge.check_entries(&answer, &asked, 1e-4);
+        let indices = [row, col];
+        let response =
+            query_entries(server.address, &session, json!({"entries": indices, "accuracy": 1e-4}));
+        assert_eq!(response["system_version"], version, "{response}");
+        oracle.check_entries(&response, &indices, 1e-4);
     }
 }
 
 #[test]
-fn sessions_that_cannot_be_asked_say_why() {
+fn invalid_session_entry_queries_are_rejected() {
     let server = TestServer::start();
     let path = "/api/v1/entries";
     let body = |session: &str| json!({"session_id": session, "entries": [0, 20, 21]}).to_string();
-    refused(&server, path, &body(NOBODY), 404, "unknown-session");
-    let session = open(&server, &dominant(20));
-    let document = refused(&server, path, &body(&session), 422, "invalid-request");
-    assert_eq!(pointers(&document), ["/entries/1", "/entries/2"]);
+    post_rejected(&server, path, &body(UNKNOWN_SESSION), 404, "unknown-session");
+    let session = open(&server, &dominant_system(20));
+    let problem = post_rejected(&server, path, &body(&session), 422, "invalid-request");
+    assert_eq!(pointers(&problem), ["/entries/1", "/entries/2"]);
     let system = json!({"matrix": [[2, 1], [1, 3]], "vector": [1, 2]}).to_string();
     let created = post_json(server.address, "/api/v1/sessions", &system).json();
     let solved = created["session_id"].as_str().unwrap();
-    let document = refused(&server, path, &body(solved), 409, "not-live");
-    assert!(document["hint"].is_string(), "{document}");
+    let problem = post_rejected(&server, path, &body(solved), 409, "not-live");
+    assert!(problem["hint"].is_string(), "{problem}");
     let both = json!({"session_id": session, "matrix": [[1]], "vector": [1], "entries": [0]});
-    let document = refused(&server, path, &both.to_string(), 422, "invalid-request");
-    assert_eq!(pointers(&document), ["/matrix", "/vector"]);
-    let document =
-        refused(&server, path, r#"{"session_id": "7", "entries": []}"#, 422, "invalid-request");
-    assert_eq!(pointers(&document), ["/session_id", "/entries"]);
+    let problem = post_rejected(&server, path, &both.to_string(), 422, "invalid-request");
+    assert_eq!(pointers(&problem), ["/matrix", "/vector"]);
+    let problem = post_rejected(
+        &server,
+        path,
+        r#"{"session_id": "7", "entries": []}"#,
+        422,
+        "invalid-request",
+    );
+    assert_eq!(pointers(&problem), ["/session_id", "/entries"]);
 }
 
 #[test]
-fn a_bound_that_is_not_reached_is_told_as_far_as_it_is() {
+fn unreachable_accuracy_returns_the_best_bound_achieved() {
     let server = TestServer::start();
-    let system = dominant(200);
+    let system = dominant_system(200);
     let session = open(&server, &system);
-    let members = json!({
+    let fields = json!({
         "entries": [3],
         "accuracy": {"absolute": 1e-30},
         "max_touched_entries": 1_000,
     });
-    let answer = ask(server.address, &session, members);
-    let entry = &answer["entries"][0];
+    let response = query_entries(server.address, &session, fields);
+    let entry = &response["entries"][0];
     assert!(
         ["over_budget", "precision_limit"].contains(&entry["end"].as_str().unwrap()),
         "{entry}"
     );
-    let x = dense_solution(&Judge::of(&system).dense, system.rhs()).unwrap();
+    let x = dense_solution(&Oracle::new(&system).dense, system.rhs()).unwrap();
     let bound = entry["error_bound"]["absolute"].as_f64().unwrap();
     assert!((entry["value"].as_f64().unwrap() - x[3]).abs() <= bound + 1e-13, "{entry}");
-    assert!(answer["touched_entries"].as_u64().unwrap() <= 1_001, "{answer}");
+    assert!(response["touched_entries"].as_u64().unwrap() <= 1_001, "{response}");
 }

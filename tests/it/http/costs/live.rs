@@ -4,14 +4,14 @@ use serde_json::{Value, json};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
-use super::{curl, pointers, refused};
+use super::{curl, pointers, post_rejected};
 use crate::http::client::{get, post_json, request};
 use crate::http::owner::without_durability;
 use crate::http::server::TestServer;
-use crate::support::{dense_of, dense_solution};
+use crate::support::{dense_solution, to_dense};
 
 /// The plan's 2.2, word for word.
-const PLAN_2_2: &str = r#"{
+const SPEC_UPDATE_EXAMPLE: &str = r#"{
 "type": "cost_update",
 "session_id": "uuid-v4",
 "timestamp": "2025-09-19T19:26:51.605Z",
@@ -32,23 +32,26 @@ const PLAN_2_2: &str = r#"{
 }"#;
 
 /// A system as a table, changed beside the session and solved by elimination.
-pub struct Judge {
+pub struct Oracle {
     pub dense: Vec<Vec<f64>>,
     pub rhs: Vec<f64>,
 }
 
-impl Judge {
-    pub fn of(system: &LinearSystem) -> Self {
-        Self { dense: dense_of(system), rhs: system.rhs().to_vec() }
+impl Oracle {
+    pub fn new(system: &LinearSystem) -> Self {
+        Self { dense: to_dense(system), rhs: system.rhs().to_vec() }
     }
 
     /// Checks the state that the session holds when it has settled at `version`.
     pub fn check(&self, server: &TestServer, session: &str, version: u64) {
         let expected = dense_solution(&self.dense, &self.rhs).expect("the system can be solved");
-        let x = settled(server, session, version);
-        let size = expected.iter().fold(0.0f64, |size, x| size.max(x.abs()));
+        let x = settled_solution(server, session, version);
+        let max_norm = expected.iter().fold(0.0f64, |max_norm, x| max_norm.max(x.abs()));
         for (row, (found, expected)) in x.iter().zip(&expected).enumerate() {
-            assert!((found - expected).abs() <= 1e-7 * size, "row {row}: {found} for {expected}");
+            assert!(
+                (found - expected).abs() <= 1e-7 * max_norm,
+                "row {row}: {found} for {expected}"
+            );
         }
     }
 }
@@ -78,7 +81,7 @@ pub fn open_with(server: &TestServer, system: &LinearSystem, options: Value) -> 
 }
 
 /// `x` of a session when all it was asked has been worked in, which makes `version`.
-pub fn settled(server: &TestServer, session: &str, version: u64) -> Vec<f64> {
+pub fn settled_solution(server: &TestServer, session: &str, version: u64) -> Vec<f64> {
     let path = format!("/api/v1/sessions/{session}/solution?at_least={version}");
     let state = get(server.address, &path).json();
     assert_eq!((&state["settled"], &state["system_version"]), (&json!(true), &json!(version)));
@@ -89,18 +92,18 @@ pub fn costs_path(session: &str) -> String {
     format!("/api/v1/sessions/{session}/costs")
 }
 
-fn accept(server: &TestServer, session: &str, update: &Value) -> Value {
-    let answer = post_json(server.address, &costs_path(session), &update.to_string());
-    assert_eq!(answer.status, 200);
-    answer.json()
+fn post_update(server: &TestServer, session: &str, update: &Value) -> Value {
+    let response = post_json(server.address, &costs_path(session), &update.to_string());
+    assert_eq!(response.status, 200);
+    response.json()
 }
 
-pub fn dominant(order: usize) -> LinearSystem {
+pub fn dominant_system(order: usize) -> LinearSystem {
     gallery::diagonally_dominant(order, 5 * order, 3).unwrap()
 }
 
 #[test]
-fn the_plans_update_counts_from_the_version_that_it_is_told() {
+fn spec_example_update_is_applied_at_the_acknowledged_version() {
     let order = 1_400;
     let (mut rows, mut cols, mut values) = ((0..order).collect::<Vec<_>>(), vec![], vec![]);
     cols.extend(0..order);
@@ -117,17 +120,17 @@ fn the_plans_update_counts_from_the_version_that_it_is_told() {
     let server = TestServer::start();
     let created = post_json(server.address, "/api/v1/sessions", &body.to_string()).json();
     let session = created["session_id"].as_str().unwrap();
-    let update = PLAN_2_2.replace("uuid-v4", session);
+    let update = SPEC_UPDATE_EXAMPLE.replace("uuid-v4", session);
     let url = server.url("/api/v1/swarm/costs");
-    let (status, answer) = curl(&[&url, "-H", "Content-Type: application/json", "-d", &update]);
-    let answer: Value = serde_json::from_str(&answer).unwrap();
+    let (status, response) = curl(&[&url, "-H", "Content-Type: application/json", "-d", &update]);
+    let response: Value = serde_json::from_str(&response).unwrap();
     let expected = json!({
         "type": "cost_acknowledgement", "session_id": session, "status": "accepted",
         "system_version": 1,
     });
-    assert_eq!((status, without_durability(answer)), (200, expected));
+    assert_eq!((status, without_durability(response)), (200, expected));
 
-    let x = settled(&server, session, 1);
+    let x = settled_solution(&server, session, 1);
     let mut expected = vec![0.1; order];
     expected[205] = (1.0 - 0.003) / 10.0;
     expected[1337] = 1.007 / 10.0;
@@ -136,34 +139,34 @@ fn the_plans_update_counts_from_the_version_that_it_is_told() {
         assert!((found - expected).abs() < 1e-11, "row {row}: {found} for {expected}");
     }
     // What it says of the old value is not true any more.
-    let document = refused(&server, "/api/v1/swarm/costs", &update, 409, "stale-costs");
-    assert_eq!(pointers(&document), ["/matrix_updates/0/old_value"]);
-    assert_eq!(document["errors"][0]["current"], 1.51);
-    assert_eq!(settled(&server, session, 1), x);
+    let problem = post_rejected(&server, "/api/v1/swarm/costs", &update, 409, "stale-costs");
+    assert_eq!(pointers(&problem), ["/matrix_updates/0/old_value"]);
+    assert_eq!(problem["errors"][0]["current"], 1.51);
+    assert_eq!(settled_solution(&server, session, 1), x);
 }
 
 #[test]
-fn changed_systems_have_the_solutions_that_elimination_finds() {
+fn updated_solutions_match_dense_elimination() {
     let server = TestServer::start();
-    let system = dominant(60);
-    let mut judge = Judge::of(&system);
+    let system = dominant_system(60);
+    let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
-    let diagonal = judge.dense[7][7];
-    let one = json!({
+    let diagonal = oracle.dense[7][7];
+    let single = json!({
         "delta_costs": {"indices": [3, 3, 9], "values": [0.5, 0.25, -2]},
-        "rhs_updates": [{"index": 4, "old_value": judge.rhs[4], "new_value": 8}],
+        "rhs_updates": [{"index": 4, "old_value": oracle.rhs[4], "new_value": 8}],
         "matrix_updates": [
             {"row": 7, "col": 7, "old_value": diagonal, "new_value": 1.5 * diagonal},
             {"row": 0, "col": 59, "new_value": 0.25},
         ],
     });
-    assert_eq!(accept(&server, &session, &one)["system_version"], 1);
-    judge.rhs[3] += 0.75;
-    judge.rhs[9] -= 2.0;
-    judge.rhs[4] = 8.0;
-    judge.dense[7][7] = 1.5 * diagonal;
-    judge.dense[0][59] = 0.25;
-    judge.check(&server, &session, 1);
+    assert_eq!(post_update(&server, &session, &single)["system_version"], 1);
+    oracle.rhs[3] += 0.75;
+    oracle.rhs[9] -= 2.0;
+    oracle.rhs[4] = 8.0;
+    oracle.dense[7][7] = 1.5 * diagonal;
+    oracle.dense[0][59] = 0.25;
+    oracle.check(&server, &session, 1);
 
     let array = json!([
         {"matrix_updates": [{"row": 0, "col": 59, "old_value": 0.25, "new_value": 0}]},
@@ -171,158 +174,172 @@ fn changed_systems_have_the_solutions_that_elimination_finds() {
         {"delta_costs": {"indices": [59], "values": [1]}, "source_node": "a", "sequence": 1},
         {"delta_costs": {"indices": [59], "values": [1]}, "source_node": "a", "sequence": 1},
     ]);
-    let answer = accept(&server, &session, &array);
-    assert_eq!((&answer["accepted"], &answer["duplicates"]), (&json!(2), &json!(1)), "{answer}");
-    let results = answer["results"].as_array().unwrap();
+    let response = post_update(&server, &session, &array);
+    assert_eq!(
+        (&response["accepted"], &response["duplicates"]),
+        (&json!(2), &json!(1)),
+        "{response}"
+    );
+    let results = response["results"].as_array().unwrap();
     let statuses: Vec<&str> =
         results.iter().map(|result| result["status"].as_str().unwrap()).collect();
     assert_eq!(statuses, ["accepted", "rejected", "accepted", "duplicate"]);
     assert_eq!(results[1]["problem"]["type"], "/problems/invalid-costs");
     assert_eq!(pointers(&results[1]["problem"]), ["/1/matrix_updates/0/row"]);
     assert_eq!(results[3]["system_version"], results[2]["system_version"]);
-    judge.dense[0][59] = 0.0;
-    judge.rhs[59] += 1.0;
-    judge.check(&server, &session, 3);
+    oracle.dense[0][59] = 0.0;
+    oracle.rhs[59] += 1.0;
+    oracle.check(&server, &session, 3);
 }
 
 #[test]
-fn an_update_of_which_one_edit_is_wrong_is_not_applied_at_all() {
+fn update_with_one_invalid_change_is_rejected_atomically() {
     let server = TestServer::start();
-    let system = dominant(20);
-    let judge = Judge::of(&system);
+    let system = dominant_system(20);
+    let oracle = Oracle::new(&system);
     let session = open(&server, &system);
     let path = costs_path(&session);
-    let (held, order) = (judge.dense[2][2], 20);
+    let (current, order) = (oracle.dense[2][2], 20);
     let stale = json!({
         "delta_costs": {"indices": [1], "values": [5]},
-        "matrix_updates": [{"row": 2, "col": 2, "old_value": held + 1.0, "new_value": 0}],
+        "matrix_updates": [{"row": 2, "col": 2, "old_value": current + 1.0, "new_value": 0}],
     });
-    let document = refused(&server, &path, &stale.to_string(), 409, "stale-costs");
-    assert_eq!(document["errors"][0]["current"], held);
-    let outside = json!({
+    let problem = post_rejected(&server, &path, &stale.to_string(), 409, "stale-costs");
+    assert_eq!(problem["errors"][0]["current"], current);
+    let out_of_range = json!({
         "delta_costs": {"indices": [0, order], "values": [5, 5]},
         "rhs_updates": [{"index": 0, "new_value": 1}, {"index": 99, "new_value": 1}],
         "matrix_updates": [
             {"row": 0, "col": order, "new_value": 1},
-            {"row": 2, "col": 2, "old_value": held + 1.0, "new_value": 0},
+            {"row": 2, "col": 2, "old_value": current + 1.0, "new_value": 0},
         ],
     });
-    let document = refused(&server, &path, &outside.to_string(), 422, "invalid-costs");
+    let problem = post_rejected(&server, &path, &out_of_range.to_string(), 422, "invalid-costs");
     let expected = [
         "/delta_costs/indices/1",
         "/rhs_updates/1/index",
         "/matrix_updates/0/col",
         "/matrix_updates/1/old_value",
     ];
-    assert_eq!(pointers(&document), expected);
+    assert_eq!(pointers(&problem), expected);
     let huge = json!({"delta_costs": {"indices": [0, 0], "values": [1e30, 1e30]}});
-    let document = refused(&server, &path, &huge.to_string(), 422, "invalid-costs");
-    assert_eq!(pointers(&document), ["/delta_costs/values/1"]);
-    judge.check(&server, &session, 0);
+    let problem = post_rejected(&server, &path, &huge.to_string(), 422, "invalid-costs");
+    assert_eq!(pointers(&problem), ["/delta_costs/values/1"]);
+    oracle.check(&server, &session, 0);
 }
 
 #[test]
-fn an_update_sent_twice_counts_once() {
+fn keyed_update_is_idempotent() {
     let server = TestServer::start();
-    let system = dominant(20);
-    let mut judge = Judge::of(&system);
+    let system = dominant_system(20);
+    let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
-    let update = |name: Value| {
+    let update = |idempotency_key: Value| {
         let mut update =
             json!({"delta_costs": {"indices": [4], "values": [1]}, "source_node": "a"});
-        update.as_object_mut().unwrap().extend(name.as_object().unwrap().clone());
-        accept(&server, &session, &update)
+        update.as_object_mut().unwrap().extend(idempotency_key.as_object().unwrap().clone());
+        post_update(&server, &session, &update)
     };
     assert_eq!(update(json!({"sequence": 1}))["status"], "accepted");
-    let again = update(json!({"sequence": 1}));
-    assert_eq!((&again["status"], &again["system_version"]), (&json!("duplicate"), &json!(1)));
+    let retry = update(json!({"sequence": 1}));
+    assert_eq!((&retry["status"], &retry["system_version"]), (&json!("duplicate"), &json!(1)));
     assert_eq!(update(json!({"update_id": "1"}))["system_version"], 2);
     assert_eq!(update(json!({"update_id": "1"}))["status"], "duplicate");
     assert_eq!(update(json!({"sequence": 2}))["system_version"], 3);
     // Without a number nothing tells a repetition from a second change.
     assert_eq!(update(json!({}))["system_version"], 4);
     assert_eq!(update(json!({}))["system_version"], 5);
-    judge.rhs[4] += 5.0;
-    judge.check(&server, &session, 5);
+    oracle.rhs[4] += 5.0;
+    oracle.check(&server, &session, 5);
 }
 
 #[test]
-fn other_changes_under_a_name_that_has_counted_are_a_conflict() {
+fn reused_idempotency_key_with_different_changes_is_a_conflict() {
     let server = TestServer::start();
-    let system = dominant(20);
-    let mut judge = Judge::of(&system);
+    let system = dominant_system(20);
+    let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
-    let named = |name: &str, value: f64| {
+    let keyed_update = |idempotency_key: &str, value: f64| {
         format!(
-            r#"{{"delta_costs": {{"indices": [4], "values": [{value}]}}, "source_node": "a", {name}}}"#
+            r#"{{"delta_costs": {{"indices": [4], "values": [{value}]}}, "source_node": "a", {idempotency_key}}}"#
         )
     };
-    for (name, pointer) in
+    for (idempotency_key, pointer) in
         [(r#""sequence": 1"#, "/sequence"), (r#""update_id": "x""#, "/update_id")]
     {
-        accept(&server, &session, &serde_json::from_str(&named(name, 1.0)).unwrap());
+        post_update(
+            &server,
+            &session,
+            &serde_json::from_str(&keyed_update(idempotency_key, 1.0)).unwrap(),
+        );
         let path = costs_path(&session);
-        let document = refused(&server, &path, &named(name, 2.0), 409, "idempotency-conflict");
-        assert_eq!(pointers(&document), [pointer]);
+        let problem = post_rejected(
+            &server,
+            &path,
+            &keyed_update(idempotency_key, 2.0),
+            409,
+            "idempotency-conflict",
+        );
+        assert_eq!(pointers(&problem), [pointer]);
     }
-    judge.rhs[4] += 2.0;
-    judge.check(&server, &session, 2);
+    oracle.rhs[4] += 2.0;
+    oracle.check(&server, &session, 2);
 }
 
 #[test]
-fn a_named_update_counts_once_however_many_others_came_between() {
-    const OTHERS: usize = 70_000;
+fn keyed_update_stays_idempotent_after_many_other_updates() {
+    const UPDATE_COUNT: usize = 70_000;
     let server = TestServer::start();
-    let system = dominant(20);
-    let mut judge = Judge::of(&system);
+    let system = dominant_system(20);
+    let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
     let line = |number: usize| {
-        let name = match number {
+        let idempotency_key = match number {
             0 => r#""update_id": "first""#.to_owned(),
             _ => format!(r#""sequence": {number}"#),
         };
         format!(
-            r#"{{"delta_costs": {{"indices": [4], "values": [1]}}, "source_node": "a", {name}}}"#
+            r#"{{"delta_costs": {{"indices": [4], "values": [1]}}, "source_node": "a", {idempotency_key}}}"#
         ) + "\n"
     };
-    let body: String = (0..OTHERS).map(line).collect();
+    let body: String = (0..UPDATE_COUNT).map(line).collect();
     let post = format!("POST {}?acknowledge=rejected", costs_path(&session));
-    let lines = [("content-type", "application/x-ndjson")];
-    let answers: Vec<Value> =
-        request(server.address, &post, &lines, body.as_bytes()).frames().collect();
+    let headers = [("content-type", "application/x-ndjson")];
+    let acks: Vec<Value> =
+        request(server.address, &post, &headers, body.as_bytes()).frames().collect();
     assert_eq!(
-        answers,
-        [json!({"type": "end", "accepted": OTHERS, "duplicates": 0, "rejected": 0})]
+        acks,
+        [json!({"type": "end", "accepted": UPDATE_COUNT, "duplicates": 0, "rejected": 0})]
     );
 
     let path = costs_path(&session);
-    let document = refused(&server, &path, &line(1), 409, "update-too-old");
-    assert_eq!(pointers(&document), ["/sequence"]);
-    for number in [0, OTHERS - 1] {
-        let again = serde_json::from_str(&line(number)).unwrap();
-        assert_eq!(accept(&server, &session, &again)["status"], "duplicate");
+    let problem = post_rejected(&server, &path, &line(1), 409, "update-too-old");
+    assert_eq!(pointers(&problem), ["/sequence"]);
+    for number in [0, UPDATE_COUNT - 1] {
+        let retry = serde_json::from_str(&line(number)).unwrap();
+        assert_eq!(post_update(&server, &session, &retry)["status"], "duplicate");
     }
-    judge.rhs[4] += OTHERS as f64;
-    judge.check(&server, &session, OTHERS as u64);
+    oracle.rhs[4] += UPDATE_COUNT as f64;
+    oracle.check(&server, &session, UPDATE_COUNT as u64);
 }
 
 #[test]
-fn sessions_that_are_not_live_or_not_any_more_say_so() {
-    let server = TestServer::with(|_, node| {
-        node.session_duration_max = std::time::Duration::from_millis(300);
+fn non_live_and_ended_sessions_reject_updates() {
+    let server = TestServer::with_config(|_, node| {
+        node.max_session_duration = std::time::Duration::from_millis(300);
     });
     let update = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
     let system = json!({"matrix": [[2, 1], [1, 3]], "vector": [1, 2]}).to_string();
     let created = post_json(server.address, "/api/v1/sessions", &system).json();
     let path = costs_path(created["session_id"].as_str().unwrap());
-    let document = refused(&server, &path, update, 409, "not-live");
-    assert!(document["hint"].is_string(), "{document}");
-    let lines = [("content-type", "application/x-ndjson")];
-    let answer = request(server.address, &format!("POST {path}"), &lines, update.as_bytes());
-    assert_eq!(answer.status, 409);
+    let problem = post_rejected(&server, &path, update, 409, "not-live");
+    assert!(problem["hint"].is_string(), "{problem}");
+    let headers = [("content-type", "application/x-ndjson")];
+    let response = request(server.address, &format!("POST {path}"), &headers, update.as_bytes());
+    assert_eq!(response.status, 409);
 
-    let session = open(&server, &dominant(20));
+    let session = open(&server, &dominant_system(20));
     let stream = get(server.address, &format!("/api/v1/sessions/{session}/stream"));
     assert_eq!(stream.frames().last().unwrap()["type"], "end");
-    refused(&server, &costs_path(&session), update, 409, "session-ended");
+    post_rejected(&server, &costs_path(&session), update, 409, "session-ended");
 }

@@ -4,36 +4,36 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::live::{Judge, costs_path, dominant, open, open_with, settled};
-use super::{NOBODY, pointers, refused};
+use super::live::{Oracle, costs_path, dominant_system, open, open_with, settled_solution};
+use super::{UNKNOWN_SESSION, pointers, post_rejected};
 use crate::http::client::{get, post_json};
 use crate::http::server::TestServer;
 
 const PATH: &str = "/api/v1/verify";
 
-fn verify(address: SocketAddr, session: &str, members: Value) -> Value {
+fn verify(address: SocketAddr, session: &str, fields: Value) -> Value {
     let mut body = json!({"session_id": session});
-    body.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
-    let answer = post_json(address, PATH, &body.to_string());
-    assert_eq!(answer.status, 200);
-    answer.json()
+    body.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    let response = post_json(address, PATH, &body.to_string());
+    assert_eq!(response.status, 200);
+    response.json()
 }
 
-fn number(answer: &Value, member: &str) -> f64 {
-    answer[member].as_f64().unwrap_or_else(|| panic!("{member}: {answer}"))
+fn number(response: &Value, field: &str) -> f64 {
+    response[field].as_f64().unwrap_or_else(|| panic!("{field}: {response}"))
 }
 
 /// `b − A x`, row by row.
-fn residuals(judge: &Judge, x: &[f64]) -> Vec<f64> {
-    let rows = judge.dense.iter().zip(&judge.rhs);
+fn residuals(oracle: &Oracle, x: &[f64]) -> Vec<f64> {
+    let rows = oracle.dense.iter().zip(&oracle.rhs);
     rows.map(|(row, b)| b - row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>()).collect()
 }
 
 #[test]
-fn a_settled_state_is_verified_by_numbers_that_a_client_can_work_out() {
+fn verification_of_a_settled_state_matches_client_residuals() {
     let server = TestServer::start();
-    let system = dominant(400);
-    let mut judge = Judge::of(&system);
+    let system = dominant_system(400);
+    let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
     for version in 0..4 {
         if version > 0 {
@@ -41,32 +41,41 @@ fn a_settled_state_is_verified_by_numbers_that_a_client_can_work_out() {
                 "delta_costs": {"indices": [version], "values": [0.5]},
                 "matrix_updates": [{"row": version, "col": 40 + version, "new_value": 0.125}],
             });
-            judge.rhs[version] += 0.5;
-            judge.dense[version][40 + version] = 0.125;
+            oracle.rhs[version] += 0.5;
+            oracle.dense[version][40 + version] = 0.125;
             post_json(server.address, &costs_path(&session), &update.to_string());
         }
-        let x = settled(&server, &session, version as u64);
-        let residuals = residuals(&judge, &x);
-        let threshold = 1e-10 * judge.rhs.iter().map(|b| b * b).sum::<f64>().sqrt();
-        let drawn = verify(server.address, &session, json!({}));
+        let x = settled_solution(&server, &session, version as u64);
+        let residuals = residuals(&oracle, &x);
+        let threshold = 1e-10 * oracle.rhs.iter().map(|b| b * b).sum::<f64>().sqrt();
+        let sampled = verify(server.address, &session, json!({}));
         assert_eq!(
-            (&drawn["type"], &drawn["session_id"]),
+            (&sampled["type"], &sampled["session_id"]),
             (&json!("verification_result"), &json!(session))
         );
-        assert_eq!((&drawn["verified"], &drawn["system_version"]), (&json!(true), &json!(version)));
-        assert_eq!(drawn["verification_score"], 1.0, "{drawn}");
-        assert_eq!(drawn["residual_components"].as_array().unwrap().len(), 10, "{drawn}");
-        assert!((number(&drawn, "residual_threshold") / threshold - 1.0).abs() < 1e-12, "{drawn}");
-        let rows = number(&drawn, "rows_probed");
-        assert!((100.0..=400.0).contains(&rows), "{drawn}");
-        assert!((number(&drawn["detection"], "one_row") - rows / 400.0).abs() < 1e-12, "{drawn}");
+        assert_eq!(
+            (&sampled["verified"], &sampled["system_version"]),
+            (&json!(true), &json!(version))
+        );
+        assert_eq!(sampled["verification_score"], 1.0, "{sampled}");
+        assert_eq!(sampled["residual_components"].as_array().unwrap().len(), 10, "{sampled}");
+        assert!(
+            (number(&sampled, "residual_threshold") / threshold - 1.0).abs() < 1e-12,
+            "{sampled}"
+        );
+        let rows = number(&sampled, "rows_probed");
+        assert!((100.0..=400.0).contains(&rows), "{sampled}");
+        assert!(
+            (number(&sampled["detection"], "one_row") - rows / 400.0).abs() < 1e-12,
+            "{sampled}"
+        );
 
-        let named = verify(server.address, &session, json!({"rows": [3, 399, 3, 41]}));
+        let selected = verify(server.address, &session, json!({"rows": [3, 399, 3, 41]}));
         let largest =
             [3, 399, 41].map(|row: usize| residuals[row].abs()).into_iter().fold(0.0, f64::max);
-        let found = named["residual_components"][0].as_f64().unwrap();
-        assert!((found - largest).abs() < 1e-14, "{named}, {largest:e}");
-        assert_eq!(named["rows_probed"], 3);
+        let found = selected["residual_components"][0].as_f64().unwrap();
+        assert!((found - largest).abs() < 1e-14, "{selected}, {largest:e}");
+        assert_eq!(selected["rows_probed"], 3);
 
         let all = verify(server.address, &session, json!({"exhaustive": true}));
         let norm = residuals.iter().map(|r| r * r).sum::<f64>().sqrt();
@@ -74,28 +83,28 @@ fn a_settled_state_is_verified_by_numbers_that_a_client_can_work_out() {
         assert_eq!((&all["rows_probed"], &all["verified"]), (&json!(400), &json!(true)));
         assert_eq!((&all["exhaustive"], &all["escalated"]), (&json!(true), &json!(false)));
         assert_eq!(all["detection"]["one_row"], 1.0);
-        assert_ne!(all["probe_id"], named["probe_id"]);
+        assert_ne!(all["probe_id"], selected["probe_id"]);
     }
 }
 
 #[test]
-fn a_session_can_be_checked_for_as_long_as_its_solution_can_be_read() {
+fn ended_session_can_be_verified_while_its_solution_is_readable() {
     let server = TestServer::start();
-    let system = dominant(300);
+    let system = dominant_system(300);
     for options in [
         json!({"tolerance": 1e-10}),
         json!({"tolerance": 1e-10, "method": "gmres"}),
         json!({"tolerance": 1e-10, "method": "direct"}),
         json!({"tolerance": 1e-10, "method": "jacobi", "max_iterations": 3}),
     ] {
-        let is_cut_short = options.get("max_iterations").is_some();
+        let has_iteration_limit = options.get("max_iterations").is_some();
         let session = open_with(&server, &system, options);
         let path = format!("/api/v1/sessions/{session}");
         while get(server.address, &path).json()["end_reason"].is_null() {}
-        let read = get(server.address, &format!("{path}/solution")).json();
+        let solution = get(server.address, &format!("{path}/solution")).json();
         let x: Vec<f64> =
-            read["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
-        let norm = residuals(&Judge::of(&system), &x).iter().map(|r| r * r).sum::<f64>().sqrt();
+            solution["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
+        let norm = residuals(&Oracle::new(&system), &x).iter().map(|r| r * r).sum::<f64>().sqrt();
         // Questions that come together are answered one after the other.
         for _ in 0..3 {
             let all = verify(server.address, &session, json!({"exhaustive": true}));
@@ -103,18 +112,21 @@ fn a_session_can_be_checked_for_as_long_as_its_solution_can_be_read() {
                 (number(&all, "residual_norm_sampled") - norm).abs() < 1e-13,
                 "{all}, {norm:e}"
             );
-            assert_eq!(all["verified"], json!(!is_cut_short), "{all}");
+            assert_eq!(all["verified"], json!(!has_iteration_limit), "{all}");
             assert_eq!(all["converged"], all["verified"], "{all}");
-            let drawn = verify(server.address, &session, json!({"probe_count": 1}));
-            assert_eq!((&drawn["rows_probed"], &drawn["escalated"]), (&json!(100), &json!(false)));
+            let sampled = verify(server.address, &session, json!({"probe_count": 1}));
+            assert_eq!(
+                (&sampled["rows_probed"], &sampled["escalated"]),
+                (&json!(100), &json!(false))
+            );
         }
-        let asked = json!({"session_id": session, "entries": [0]});
-        refused(&server, "/api/v1/entries", &asked.to_string(), 409, "not-live");
+        let query = json!({"session_id": session, "entries": [0]});
+        post_rejected(&server, "/api/v1/entries", &query.to_string(), 409, "not-live");
     }
 }
 
 #[test]
-fn a_solve_that_is_on_its_way_is_checked_without_being_disturbed() {
+fn running_solve_can_be_verified_without_interruption() {
     let server = TestServer::start();
     let options = json!({"method": "jacobi", "tolerance": 1e-10, "max_iterations": 1_000_000_000});
     let slow = weir_solver::gallery::poisson_2d(120, 3).unwrap();
@@ -133,22 +145,28 @@ fn a_solve_that_is_on_its_way_is_checked_without_being_disturbed() {
 }
 
 #[test]
-fn checks_that_cannot_be_made_are_refused_by_the_member_at_fault() {
+fn invalid_verify_requests_report_the_invalid_field() {
     let server = TestServer::start();
-    let session = open(&server, &dominant(20));
-    settled(&server, &session, 0);
-    let of = |members: &str| format!(r#"{{"session_id": "{session}", {members}}}"#);
+    let session = open(&server, &dominant_system(20));
+    settled_solution(&server, &session, 0);
+    let body_with = |fields: &str| format!(r#"{{"session_id": "{session}", {fields}}}"#);
     let cases = [
-        (of(r#""rows": [19, 20]"#), 422, "invalid-request", "/rows"),
-        (of(r#""probe_count": 1000"#), 422, "invalid-request", "/probe_count"),
-        (of(r#""exhaustive": "yes""#), 422, "invalid-request", "/exhaustive"),
+        (body_with(r#""rows": [19, 20]"#), 422, "invalid-request", "/rows"),
+        (body_with(r#""probe_count": 1000"#), 422, "invalid-request", "/probe_count"),
+        (body_with(r#""exhaustive": "yes""#), 422, "invalid-request", "/exhaustive"),
         ("{}".to_owned(), 422, "invalid-request", "/session_id"),
     ];
     for (body, status, code, pointer) in cases {
-        let problem = refused(&server, PATH, &body, status, code);
+        let problem = post_rejected(&server, PATH, &body, status, code);
         assert_eq!(pointers(&problem), [pointer], "{problem}");
     }
-    refused(&server, PATH, &format!(r#"{{"session_id": "{NOBODY}"}}"#), 404, "unknown-session");
+    post_rejected(
+        &server,
+        PATH,
+        &format!(r#"{{"session_id": "{UNKNOWN_SESSION}"}}"#),
+        404,
+        "unknown-session",
+    );
     let small = verify(server.address, &session, json!({"probe_count": 1}));
     assert_eq!((&small["rows_probed"], &small["verified"]), (&json!(20), &json!(true)));
 }

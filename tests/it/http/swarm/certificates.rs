@@ -10,50 +10,47 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::node::{IDENTITY, Node, PATIENT, eventually};
+use super::node::{IDENTITY, LONG_LEASE, Node, eventually};
 use crate::http::client::{get, post_json};
 use crate::storage::Redis;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const WEIR: &str = env!("CARGO_BIN_EXE_weir");
 /// Versions in one life of a session.
-const LIFE: u64 = 10_000_000_000;
+const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
 const SYSTEM: &str =
     r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"swarm_enabled": true}}"#;
 
 /// A folder with the keys of the validators `v0`, `v1`, … and their list.
-pub struct Folder(pub TempDir);
+pub struct ValidatorDir(pub TempDir);
 
-impl Folder {
-    pub fn of(validators: usize) -> Self {
-        let folder = Self(tempfile::tempdir().unwrap());
-        (0..validators).for_each(|at| {
-            folder.expect(&format!("keygen v{at}.key --add validators.json"), 0, "")
+impl ValidatorDir {
+    pub fn new(validators: usize) -> Self {
+        let dir = Self(tempfile::tempdir().unwrap());
+        (0..validators).for_each(|index| {
+            dir.assert_command(&format!("keygen v{index}.key --add validators.json"), 0, "")
         });
-        folder
+        dir
     }
 
     /// Those of one validator.
-    pub fn flags(&self, at: usize) -> String {
-        format!("--validators {0}/validators.json --key {0}/v{at}.key", self.0.path().display())
+    pub fn flags(&self, index: usize) -> String {
+        format!("--validators {0}/validators.json --key {0}/v{index}.key", self.0.path().display())
     }
 
-    fn start(&self, redis: &Redis, at: usize, flags: &str) -> Node {
-        Node::start(redis, &format!("{} {flags}", self.flags(at)))
+    fn start(&self, redis: &Redis, index: usize, flags: &str) -> Node {
+        Node::start(redis, &format!("{} {flags}", self.flags(index)))
     }
 
     /// Runs weir here, which has to end with this code and say that.
     #[track_caller]
-    fn expect(&self, arguments: &str, code: i32, text: &str) {
-        let output = Command::new(WEIR)
-            .args(arguments.split_whitespace())
-            .current_dir(&self.0)
-            .output()
-            .unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    fn assert_command(&self, args: &str, code: i32, text: &str) {
+        let output =
+            Command::new(WEIR).args(args.split_whitespace()).current_dir(&self.0).output().unwrap();
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(
-            output.status.code() == Some(code) && said.contains(text),
-            "{arguments}: {}: {said}",
+            output.status.code() == Some(code) && printed.contains(text),
+            "{args}: {}: {printed}",
             output.status
         );
     }
@@ -64,28 +61,31 @@ impl Folder {
 }
 
 /// Asks for a new certificate, with these members beside.
-fn challenge(node: &Node, session: &str, members: Value) -> Value {
+fn request_certificate(node: &Node, session: &str, extra_fields: Value) -> Value {
     let mut body =
         json!({ "session_id": session.rsplit('/').next(), "certificate": true, "wait_ms": 15_000 });
-    body.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
-    node.served(|| post_json(node.address, "/api/v1/verify", &body.to_string())).json()
+    body.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());
+    node.retry_on_503(|| post_json(node.address, "/api/v1/verify", &body.to_string())).json()
 }
 
-fn of_witnesses(answer: &Value, member: &str) -> Value {
-    let witnesses = answer["validators"].as_array().unwrap_or_else(|| panic!("{answer}"));
-    witnesses.iter().map(|witness| witness[member].clone()).collect()
+fn validator_fields(response: &Value, field: &str) -> Value {
+    let validators = response["validators"].as_array().unwrap_or_else(|| panic!("{response}"));
+    validators.iter().map(|validator| validator[field].clone()).collect()
 }
 
 #[test]
-fn a_certificate_holds_without_the_nodes_and_two_checkers_notice_every_change() {
-    let (redis, folder) = (Redis::start(), Folder::of(4));
-    let nodes = [0, 1, 2, 3].map(|at| folder.start(&redis, at, PATIENT));
+fn certificate_verifies_offline_and_both_verifiers_detect_tampering() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
     let session = nodes[0].open(SYSTEM);
-    let answer =
-        challenge(&nodes[2], &session, json!({ "nonce": "käse", "include_solution": true }));
-    folder.write("answer.json", &answer);
-    folder.write("certificate.json", &answer["certificate"]);
-    folder.write("solution.json", nodes[3].get(&format!("{session}/solution")).text());
+    let response = request_certificate(
+        &nodes[2],
+        &session,
+        json!({ "nonce": "käse", "include_solution": true }),
+    );
+    dir.write("answer.json", &response);
+    dir.write("certificate.json", &response["certificate"]);
+    dir.write("solution.json", nodes[3].get(&format!("{session}/solution")).text());
     drop((nodes, redis));
 
     let array = "%%MatrixMarket matrix array real general\n";
@@ -95,16 +95,16 @@ fn a_certificate_holds_without_the_nodes_and_two_checkers_notice_every_change() 
         ("b", "2 1\n1\n2"),
         ("c", "3 1\n1\n2\n3"),
     ] {
-        folder.write(name, format!("{array}{numbers}\n"));
+        dir.write(name, format!("{array}{numbers}\n"));
     }
-    folder.write("request.json", SYSTEM);
-    folder.write("rows.json", "[[4, 1], [1, 3]]");
-    folder.write("wrong.json", "[[4, 1], [1]]");
-    let x = answer["certificate"]["x"].as_array().unwrap().iter();
+    dir.write("request.json", SYSTEM);
+    dir.write("rows.json", "[[4, 1], [1, 3]]");
+    dir.write("wrong.json", "[[4, 1], [1]]");
+    let x = response["certificate"]["x"].as_array().unwrap().iter();
     let x: Vec<u8> = x.flat_map(|value| value.as_f64().unwrap().to_le_bytes()).collect();
-    fs::write(folder.0.path().join("x.bin"), x).unwrap();
-    folder.write("altered.json", answer.to_string().replace("käse", "wurst"));
-    for (arguments, code, text) in [
+    fs::write(dir.0.path().join("x.bin"), x).unwrap();
+    dir.write("altered.json", response.to_string().replace("käse", "wurst"));
+    for (args, code, text) in [
         ("answer.json --matrix request.json --vector request.json", 0, "vector      fits"),
         ("answer.json --matrix rows.json --solution x.bin", 0, "matrix      fits"),
         ("answer.json --vector x.bin", 1, "the vector is not that"),
@@ -124,8 +124,8 @@ fn a_certificate_holds_without_the_nodes_and_two_checkers_notice_every_change() 
         ("certificate.json --matrix missing", 2, "missing"),
         ("solution.json", 2, "expected a certificate"),
     ] {
-        folder.expect(
-            &format!("verify-certificate --validators validators.json {arguments}"),
+        dir.assert_command(
+            &format!("verify-certificate --validators validators.json {args}"),
             code,
             text,
         );
@@ -135,7 +135,7 @@ fn a_certificate_holds_without_the_nodes_and_two_checkers_notice_every_change() 
     assert!(
         python
             .env("PYTHONPATH", format!("{ROOT}/clients"))
-            .current_dir(&folder.0)
+            .current_dir(&dir.0)
             .status()
             .unwrap()
             .success()
@@ -143,24 +143,24 @@ fn a_certificate_holds_without_the_nodes_and_two_checkers_notice_every_change() 
 }
 
 #[test]
-fn too_few_validators_certify_nothing_until_enough_are_there() {
-    let (redis, folder) = (Redis::start(), Folder::of(4));
-    let [owner, other] = [0, 1].map(|at| folder.start(&redis, at, PATIENT));
+fn certification_waits_for_a_quorum() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let [owner, other] = [0, 1].map(|index| dir.start(&redis, index, LONG_LEASE));
     // It has the name of a validator, and the password of the store.
-    let strangers = Folder::of(4);
-    let _impostor = strangers.start(&redis, 2, PATIENT);
+    let foreign_dir = ValidatorDir::new(4);
+    let _impostor = foreign_dir.start(&redis, 2, LONG_LEASE);
     let session = owner.open(SYSTEM);
-    let answer = challenge(&other, &session, json!({}));
+    let response = request_certificate(&other, &session, json!({}));
     assert_eq!(
-        of_witnesses(&answer, "outcome"),
+        validator_fields(&response, "outcome"),
         json!(["confirmed", "confirmed", "unreachable", "unreachable"])
     );
     assert_eq!(
-        json!(["certified", "signed", "quorum", "certificate"].map(|it| &answer[it])),
+        json!(["certified", "signed", "quorum", "certificate"].map(|it| &response[it])),
         json!([false, 2, 3, null])
     );
-    folder.write("answer.json", &answer);
-    folder.expect("verify-certificate answer.json --validators validators.json", 1, "too few");
+    dir.write("answer.json", &response);
+    dir.assert_command("verify-certificate answer.json --validators validators.json", 1, "too few");
     let problem = get(other.address, &format!("{session}/certificate?wait_ms=0")).json();
     assert_eq!(problem["type"], "/problems/no-quorum");
     assert!(problem["detail"].as_str().unwrap().starts_with("2 of 4"), "{problem}");
@@ -172,7 +172,7 @@ fn too_few_validators_certify_nothing_until_enough_are_there() {
     );
 
     let mut frames = other.get(&format!("{session}/stream")).frames();
-    let third = folder.start(&redis, 3, PATIENT);
+    let third = dir.start(&redis, 3, LONG_LEASE);
     let certified =
         json!({ "participating_nodes": 3, "agreement_level": 0.75, "certified_version": 0 });
     assert!(frames.any(|frame| frame["swarm_consensus"] == certified));
@@ -190,36 +190,36 @@ fn too_few_validators_certify_nothing_until_enough_are_there() {
     assert_eq!(json!([listed[2]["address"], listed[3]["address"]]), json!([null, third.name()]));
 
     third.process.signal("-STOP");
-    let answer = challenge(&owner, &session, json!({ "wait_ms": 300 }));
+    let response = request_certificate(&owner, &session, json!({ "wait_ms": 300 }));
     assert_eq!(
-        json!([answer["certified"], of_witnesses(&answer, "outcome")[3]]),
+        json!([response["certified"], validator_fields(&response, "outcome")[3]]),
         json!([false, "timed_out"])
     );
 }
 
 /// `A` and `b` as their sender knows them. Column `ORDER` is `b`.
-struct Account(BTreeMap<(u32, u32), f64>, ChaCha8Rng);
+struct ReferenceSystem(BTreeMap<(u32, u32), f64>, ChaCha8Rng);
 
-impl Account {
+impl ReferenceSystem {
     const ORDER: u32 = 40;
 
     /// Adds to `b` numbers of many sizes, whose sum depends on their order; or sets, makes or deletes an entry of `A`.
-    fn draw(&mut self) -> String {
-        let Self(values, draws) = self;
-        let (row, col) = (draws.random_range(0..Self::ORDER), draws.random_range(0..Self::ORDER));
-        let value = draws.random_range(-1.0..1.0) * 0.1f64.powi(draws.random_range(0..9));
-        if row == col || draws.random_bool(0.8) {
+    fn random_update(&mut self) -> String {
+        let Self(values, rng) = self;
+        let (row, col) = (rng.random_range(0..Self::ORDER), rng.random_range(0..Self::ORDER));
+        let value = rng.random_range(-1.0..1.0) * 0.1f64.powi(rng.random_range(0..9));
+        if row == col || rng.random_bool(0.8) {
             *values.entry((row, Self::ORDER)).or_default() += value;
             return format!(r#"{{"delta_costs":{{"indices":[{row}],"values":[{value:e}]}}}}"#);
         }
-        let value = value * f64::from(draws.random_bool(0.3));
+        let value = value * f64::from(rng.random_bool(0.3));
         values.insert((row, col), value);
         format!(r#"{{"matrix_updates":[{{"row":{row},"col":{col},"new_value":{value:e}}}]}}"#)
     }
 
     fn send(&mut self, node: &Node, session: &str, updates: usize) {
         for _ in 0..updates / 1_000 {
-            let updates: Vec<_> = (0..1_000).map(|_| self.draw()).collect();
+            let updates: Vec<_> = (0..1_000).map(|_| self.random_update()).collect();
             let mut curl = Command::new("curl");
             curl.args([
                 "-s",
@@ -228,13 +228,13 @@ impl Account {
                 "--data-binary",
                 &updates.join("\n"),
             ]);
-            let answer = curl
+            let response = curl
                 .arg(format!("http://{}{session}/costs", node.address))
                 .output()
                 .unwrap()
                 .stdout;
             assert_eq!(
-                String::from_utf8(answer).unwrap().matches(r#""status":"accepted""#).count(),
+                String::from_utf8(response).unwrap().matches(r#""status":"accepted""#).count(),
                 1_000
             );
         }
@@ -243,8 +243,8 @@ impl Account {
     /// All four have to confirm these very digests.
     #[track_caller]
     fn check(&self, node: &Node, session: &str) {
-        let answer = challenge(node, session, json!({}));
-        assert_eq!(answer["signed"], 4, "{answer}");
+        let response = request_certificate(node, session, json!({}));
+        assert_eq!(response["signed"], 4, "{response}");
         let [mut matrix, mut vector] = [vec![], vec![]];
         for (&(row, col), value) in self.0.iter().filter(|(_, value)| **value != 0.0) {
             match col {
@@ -255,57 +255,68 @@ impl Account {
             }
         }
         for (name, bytes) in [("matrix_digest", matrix), ("vector_digest", vector)] {
-            assert_eq!(answer["certificate"]["statement"][name], blake3::hash(&bytes).to_string());
+            assert_eq!(
+                response["certificate"]["statement"][name],
+                blake3::hash(&bytes).to_string()
+            );
         }
     }
 }
 
 #[test]
-fn after_a_hundred_thousand_updates_four_copies_are_equal_also_one_restored_and_one_fetched_anew() {
-    let (redis, folder) = (Redis::start(), Folder::of(4));
-    let mut nodes = [0, 1, 2, 3].map(|at| folder.start(&redis, at, PATIENT));
-    let (places, values) = (Vec::from_iter(0..Account::ORDER), vec![50.0; Account::ORDER as usize]);
-    let held = places.iter().flat_map(|row| [((*row, *row), 50.0), ((*row, Account::ORDER), 50.0)]);
-    let mut account = Account(held.collect(), ChaCha8Rng::seed_from_u64(1));
-    let data = json!({ "row_indices": places, "col_indices": places, "values": values });
-    let matrix = json!({ "rows": Account::ORDER, "cols": Account::ORDER, "data": data });
+fn replicas_agree_after_many_updates_and_restarts() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let mut nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
+    let (indices, values) =
+        (Vec::from_iter(0..ReferenceSystem::ORDER), vec![50.0; ReferenceSystem::ORDER as usize]);
+    let entries = indices
+        .iter()
+        .flat_map(|row| [((*row, *row), 50.0), ((*row, ReferenceSystem::ORDER), 50.0)]);
+    let mut reference = ReferenceSystem(entries.collect(), ChaCha8Rng::seed_from_u64(1));
+    let data = json!({ "row_indices": indices, "col_indices": indices, "values": values });
+    let matrix =
+        json!({ "rows": ReferenceSystem::ORDER, "cols": ReferenceSystem::ORDER, "data": data });
     let session = nodes[0].open(
         &json!({ "matrix": matrix, "vector": values, "options": { "swarm_enabled": true } })
             .to_string(),
     );
-    account.check(&nodes[0], &session);
-    account.send(&nodes[0], &session, 45_000);
+    reference.check(&nodes[0], &session);
+    reference.send(&nodes[0], &session, 45_000);
     nodes[3].kill();
-    account.send(&nodes[0], &session, 5_000);
-    nodes[3].start_again();
-    account.check(&nodes[0], &session);
-    account.send(&nodes[0], &session, 50_000);
-    account.check(&nodes[0], &session);
+    reference.send(&nodes[0], &session, 5_000);
+    nodes[3].restart();
+    reference.check(&nodes[0], &session);
+    reference.send(&nodes[0], &session, 50_000);
+    reference.check(&nodes[0], &session);
     // Copies that were sent again and again would be equal, too.
     for node in &nodes {
         assert_eq!(node.get("/api/v1/health").json()["node"]["replicas_fetched_total"], 1);
     }
     nodes[0].kill();
-    nodes[0].start_again();
-    account.check(&nodes[1], &session);
+    nodes[0].restart();
+    reference.check(&nodes[1], &session);
 }
 
 #[test]
-fn a_witness_evicts_copies_to_stay_within_its_memory_and_says_when_one_has_no_room() {
-    let (redis, folder) = (Redis::start(), Folder::of(1));
-    let node = folder.start(&redis, 0, "--max-replica-memory 2KiB");
+fn validator_evicts_replicas_and_reports_out_of_memory() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let node = dir.start(&redis, 0, "--max-replica-memory 2KiB");
     let sessions = [SYSTEM; 2].map(|system| node.open(system));
     sessions
         .iter()
         .for_each(|session| assert_eq!(node.get(&format!("{session}/certificate")).status, 200));
-    let fetched = [1, 0, 0, 1].map(|at| {
-        of_witnesses(&challenge(&node, &sessions[at], json!({})), "replica_fetched")[0].clone()
+    let fetched = [1, 0, 0, 1].map(|index| {
+        validator_fields(
+            &request_certificate(&node, &sessions[index], json!({})),
+            "replica_fetched",
+        )[0]
+        .clone()
     });
     assert_eq!(fetched[1..], [true, false, true]);
     let large =
         node.open(&crate::http::systems::poisson(10, "cg", json!({ "swarm_enabled": true })));
     assert_eq!(
-        of_witnesses(&challenge(&node, &large, json!({})), "outcome"),
+        validator_fields(&request_certificate(&node, &large, json!({})), "outcome"),
         json!(["out_of_memory"])
     );
 
@@ -313,12 +324,12 @@ fn a_witness_evicts_copies_to_stay_within_its_memory_and_says_when_one_has_no_ro
 }
 
 #[test]
-fn a_server_that_is_no_validator_has_the_updates_of_a_feed_certified() {
-    let (redis, folder) = (Redis::start(), Folder::of(1));
-    let validator = folder.start(&redis, 0, PATIENT);
+fn feed_updates_are_certified_when_owner_is_not_a_validator() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let validator = dir.start(&redis, 0, LONG_LEASE);
     let owner = Node::start(
         &redis,
-        &format!("{PATIENT} --validators {}/validators.json", folder.0.path().display()),
+        &format!("{LONG_LEASE} --validators {}/validators.json", dir.0.path().display()),
     );
     let session = owner.open(&SYSTEM.replace("true}", r#"true}, "feeds": ["prices"]"#));
     for version in 1..10 {
@@ -327,16 +338,16 @@ fn a_server_that_is_no_validator_has_the_updates_of_a_feed_certified() {
             "accepted"
         );
         assert_eq!(
-            challenge(&owner, &session, json!({}))["certificate"]["statement"]["system_version"],
+            request_certificate(&owner, &session, json!({}))["certificate"]["statement"]["system_version"],
             version
         );
     }
 }
 
 #[test]
-fn a_session_is_not_idle_while_somebody_waits_for_its_certificate() {
-    let (redis, folder) = (Redis::start(), Folder::of(1));
-    let node = folder.start(&redis, 0, "--max-idle 2s");
+fn pending_certificate_request_prevents_idle_timeout() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let node = dir.start(&redis, 0, "--max-idle 2s");
     // Opened without the client of the tests, whose first request takes a while.
     let opened =
         crate::http::client::try_post_json(node.address, "/api/v1/sessions", SYSTEM).unwrap();
@@ -348,106 +359,106 @@ fn a_session_is_not_idle_while_somebody_waits_for_its_certificate() {
 }
 
 #[test]
-fn a_system_without_a_solution_has_no_certificate_and_the_answer_says_why() {
-    let (redis, folder) = (Redis::start(), Folder::of(1));
-    let node = folder.start(&redis, 0, PATIENT);
+fn certificate_request_reports_why_system_is_unsolvable() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let node = dir.start(&redis, 0, LONG_LEASE);
     let session = node.open(&SYSTEM.replace("[[4, 1], [1, 3]]", "[[1, 1], [1, 1]]"));
-    let obstacle = eventually("it is found out", || {
+    let reason = eventually("it is found out", || {
         node.get(&session).json()["unsolvable_reason"].as_str().map(str::to_owned)
     });
     let problem = get(node.address, &format!("{session}/certificate?wait_ms=0")).json();
-    assert!(problem["detail"].as_str().unwrap().ends_with(&obstacle), "{problem}");
+    assert!(problem["detail"].as_str().unwrap().ends_with(&reason), "{problem}");
     assert_eq!(problem["retry_after_s"], Value::Null);
 }
 
 #[test]
-fn a_parked_session_is_certified_again_when_it_is_back() {
-    let (redis, folder) = (Redis::start(), Folder::of(1));
-    let node = folder.start(&redis, 0, "--max-sessions 1 --evictable-after 100ms");
+fn evicted_session_is_certified_after_restore() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let node = dir.start(&redis, 0, "--max-sessions 1 --evictable-after 100ms");
     let first = node.open(SYSTEM);
     eventually("it makes room", || {
         (post_json(node.address, "/api/v1/sessions", IDENTITY).status < 300).then_some(())
     });
-    let back = eventually("it is back", || {
+    let restored = eventually("it is back", || {
         Some(node.get(&format!("{first}/certificate"))).filter(|it| it.status == 200)
     });
-    assert!(back.json()["statement"]["system_version"].as_u64() >= Some(LIFE));
+    assert!(restored.json()["statement"]["system_version"].as_u64() >= Some(NUMBERS_PER_EPOCH));
 }
 
 /// A validator whose Redis has lost all that came after the opening of its session. It has signed in this `life`, and is
 /// in life 1 now.
-fn after_the_loss_of(life: u64) -> (Node, String, Redis, Folder) {
-    let (redis, folder) = (Redis::start(), Folder::of(1));
-    let mut node = folder.start(&redis, 0, PATIENT);
+fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let mut node = dir.start(&redis, 0, LONG_LEASE);
     let session = node.open(SYSTEM);
     let key = session.replace("/api/v1/sessions/", "weir:session:");
     node.kill();
-    assert_eq!(redis.ask(&["COPY", &key, "earlier"]), "1\n");
+    assert_eq!(redis.command(&["COPY", &key, "earlier"]), "1\n");
     // As if it had been taken up and released.
-    redis.ask(&["XADD", &key, &format!("{}-99", life - 1), "owner", ""]);
-    node.start_again();
+    redis.command(&["XADD", &key, &format!("{}-99", epoch - 1), "owner", ""]);
+    node.restart();
     node.add(&session, json!({}));
     let signed = node.get(&format!("{session}/certificate?settled=1")).json();
-    assert_eq!(signed["statement"]["system_version"], life * LIFE + 1);
+    assert_eq!(signed["statement"]["system_version"], epoch * NUMBERS_PER_EPOCH + 1);
     node.kill();
-    assert_eq!(redis.ask(&["RENAME", "earlier", &key]), "OK\n");
-    node.start_again();
-    (node, session, redis, folder)
+    assert_eq!(redis.command(&["RENAME", "earlier", &key]), "OK\n");
+    node.restart();
+    (node, session, redis, dir)
 }
 
 #[test]
-fn a_session_that_repeats_signed_versions_is_certified_in_a_new_life_and_its_stream_goes_on() {
-    let (node, session, _redis, _folder) = after_the_loss_of(2);
+fn session_that_repeats_signed_versions_is_certified_in_a_new_epoch() {
+    let (node, session, _redis, _dir) = node_after_data_loss(2);
     let mut frames = node.get(&format!("{session}/stream")).frames();
     let certified = frames.find_map(|it| it["swarm_consensus"]["certified_version"].as_u64());
-    assert_eq!(certified, Some(3 * LIFE));
+    assert_eq!(certified, Some(3 * NUMBERS_PER_EPOCH));
 }
 
 #[test]
-fn a_client_waits_no_longer_than_it_said_however_many_lives_that_takes() {
-    let (node, session, _redis, _folder) = after_the_loss_of(1_000);
-    let answer = get(node.address, &format!("{session}/certificate?wait_ms=1500")).json();
-    let kind = answer["type"].as_str().unwrap_or_else(|| panic!("{answer}"));
-    assert!(["/problems/no-quorum", "/problems/solution-not-ready"].contains(&kind), "{answer}");
+fn certificate_wait_times_out_across_many_epochs() {
+    let (node, session, _redis, _dir) = node_after_data_loss(1_000);
+    let response = get(node.address, &format!("{session}/certificate?wait_ms=1500")).json();
+    let kind = response["type"].as_str().unwrap_or_else(|| panic!("{response}"));
+    assert!(["/problems/no-quorum", "/problems/solution-not-ready"].contains(&kind), "{response}");
 }
 
 #[test]
-fn without_validators_a_session_is_live_and_says_that_nothing_is_certified() {
+fn session_without_validators_is_live_and_warns() {
     let redis = Redis::start();
     let mut node = Node::start(&redis, "");
     let session = node.open(SYSTEM);
     let opened = node.get(&format!("{session}/stream")).frames().next().unwrap();
     assert_eq!(opened["warnings"][0]["pointer"], "/options/swarm_enabled");
     assert_eq!(node.add(&session, json!({})).json()["status"], "accepted");
-    assert_eq!(challenge(&node, &session, json!({}))["type"], "/problems/not-certified");
+    assert_eq!(request_certificate(&node, &session, json!({}))["type"], "/problems/not-certified");
     let mut log = node.process.stderr().lines().map(Result::unwrap);
     let warning = log.find(|line| line.contains("validators_missing")).unwrap();
     assert!(warning.contains(&format!("node-{}", node.address.port())), "{warning}");
 }
 
 #[test]
-fn a_server_does_not_start_with_a_list_or_a_key_that_is_none() {
-    let (redis, folder) = (Redis::start(), Folder::of(2));
-    let serve =
-        |flags: &str, text| folder.expect(&format!("serve --port 0 --parent 0 {flags}"), 2, text);
+fn invalid_validator_list_or_key_prevents_startup() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(2));
+    let serve = |flags: &str, text| {
+        dir.assert_command(&format!("serve --port 0 --parent 0 {flags}"), 2, text)
+    };
     let list: Value =
-        serde_json::from_slice(&fs::read(folder.0.path().join("validators.json")).unwrap())
-            .unwrap();
-    for (member, value, text) in [
+        serde_json::from_slice(&fs::read(dir.0.path().join("validators.json")).unwrap()).unwrap();
+    for (field, value, text) in [
         ("public_key", list["validators"][0]["public_key"].clone(), "/validators/1/public_key"),
         ("name", json!("v0"), "/validators/1/name"),
         ("public_key", json!("abcd"), "expected 64 hexadecimal digits, found 4"),
         ("public_key", json!(format!("{:0<64}", "02")), "no point of the curve"),
         ("public_key", json!(format!("{:0<64}", "01")), "anybody can sign"),
     ] {
-        let mut wrong = list.clone();
-        wrong["validators"][1][member] = value;
-        folder.write("wrong.json", wrong);
+        let mut invalid = list.clone();
+        invalid["validators"][1][field] = value;
+        dir.write("wrong.json", invalid);
         serve("--validators wrong.json", text);
     }
-    folder.expect("keygen stranger.key", 0, "");
-    let _running = folder.start(&redis, 0, "");
-    folder.write("v1.key.ledger", "altered");
+    dir.assert_command("keygen stranger.key", 0, "");
+    let _running = dir.start(&redis, 0, "");
+    dir.write("v1.key.ledger", "altered");
     for (key, text) in [
         ("stranger.key", "is not in the list"),
         ("wrong.json", "`weir keygen` makes a key"),
@@ -457,5 +468,5 @@ fn a_server_does_not_start_with_a_list_or_a_key_that_is_none() {
     ] {
         serve(&format!("--validators validators.json --key {key}"), text);
     }
-    folder.expect("cluster --validators --port 0", 2, "lists 2 validators, which are not 4");
+    dir.assert_command("cluster --validators --port 0", 2, "lists 2 validators, which are not 4");
 }

@@ -5,9 +5,9 @@ use std::net::{SocketAddr, TcpListener};
 use serde_json::{Value, json};
 
 use crate::http::client::{Response, get, post_json};
-use crate::http::swarm::certificates::Folder;
-use crate::http::swarm::node::{IDENTITY, Node, QUICK, eventually, named};
-use crate::http::swarm::proxy::{Cut, Proxy};
+use crate::http::swarm::certificates::ValidatorDir;
+use crate::http::swarm::node::{IDENTITY, Node, SHORT_LEASE, eventually, idempotency_key};
+use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::http::websocket::client::Socket;
 use crate::storage::Redis;
 
@@ -73,16 +73,16 @@ fn await_durable(node: &Node, session: &str) {
 }
 
 #[test]
-fn lost_update_fails_every_request_that_names_it() {
-    let (redis, folder) = (Redis::start(), Folder::of(1));
-    let flags = format!("--lease 1s --durability-interval 1s {}", folder.flags(0));
+fn lost_update_fails_every_request_that_requires_it() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let flags = format!("--lease 1s --durability-interval 1s {}", dir.flags(0));
     let (mut owner, proxy) = behind_proxy(&redis, &flags);
     let relay = Node::start(&redis, "--lease 1s --max-sessions 0");
     let session = owner.open(&IDENTITY.replace("live", "swarm_enabled"));
-    owner.served(|| owner.add(&session, named(1)));
+    owner.retry_on_503(|| owner.add(&session, idempotency_key(1)));
     await_durable(&owner, &session);
-    proxy.cut(owner.process.id(), Cut::Broken);
-    let lost = owner.add(&session, named(2)).json();
+    proxy.partition(owner.process.id(), PartitionMode::Disconnect);
+    let lost = owner.add(&session, idempotency_key(2)).json();
     assert_eq!(
         (&lost["system_version"], &lost["durability"]),
         (&json!(2), &json!("pending")),
@@ -93,15 +93,15 @@ fn lost_update_fails_every_request_that_names_it() {
 
     // The loss must also be known after a second failover, from the store alone.
     for _ in 0..2 {
-        owner.start_again();
+        owner.restart();
         await_owner(&owner, &session);
         for node in [&owner, &relay] {
             for request in REQUESTS {
-                let response = node.served(|| send(node, &session, request, "at_least=2"));
+                let response = node.retry_on_503(|| send(node, &session, request, "at_least=2"));
                 assert_eq!(response.status, 409, "{request}");
                 assert_eq!(response.json()["type"], "/problems/update-lost", "{request}");
                 assert_eq!(
-                    node.served(|| send(node, &session, request, "at_least=1")).status,
+                    node.retry_on_503(|| send(node, &session, request, "at_least=1")).status,
                     200,
                     "{request}"
                 );
@@ -119,12 +119,12 @@ fn lost_update_fails_every_request_that_names_it() {
 #[test]
 fn version_that_was_never_reached_is_not_served() {
     let redis = Redis::start();
-    let node = Node::start(&redis, QUICK);
+    let node = Node::start(&redis, SHORT_LEASE);
     let session = node.open(IDENTITY);
     let later_epoch = REQUESTS.map(|request| (request, "at_least=10000000001"));
     let same_epoch = ["stream", "entries", "verify"].map(|request| (request, "at_least=1"));
     for (request, query) in later_epoch.into_iter().chain(same_epoch) {
-        let response = node.served(|| send(&node, &session, request, query));
+        let response = node.retry_on_503(|| send(&node, &session, request, query));
         assert_eq!(response.status, 409, "{request}?{query}");
         assert_eq!(response.json()["type"], "/problems/version-not-reached");
     }
@@ -133,17 +133,18 @@ fn version_that_was_never_reached_is_not_served() {
 #[test]
 fn owner_cut_off_from_redis_stops_serving_and_marks_its_streams() {
     let redis = Redis::start();
-    let ((owner, proxy), other) = (behind_proxy(&redis, QUICK), Node::start(&redis, QUICK));
+    let ((owner, proxy), other) =
+        (behind_proxy(&redis, SHORT_LEASE), Node::start(&redis, SHORT_LEASE));
     owner.await_nodes(2);
     let session = owner.open(IDENTITY);
-    let [mut own, mut relayed] =
+    let [mut local, mut relayed] =
         [&owner, &other].map(|node| node.get(&format!("{session}/stream")).frames());
-    proxy.cut(owner.process.id(), Cut::Silent);
+    proxy.partition(owner.process.id(), PartitionMode::Blackhole);
     await_owner(&other, &session);
-    other.served(|| other.add(&session, named(1)));
+    other.retry_on_503(|| other.add(&session, idempotency_key(1)));
 
     assert_eq!(get(owner.address, "/readyz").status, 503);
-    assert!(own.any(|frame| frame["outdated_ms"].is_u64()));
+    assert!(local.any(|frame| frame["outdated_ms"].is_u64()));
     assert!(relayed.any(|frame| frame["type"] == "restored"));
     assert!(get(owner.address, &session).json()["outdated_ms"].is_u64());
     for request in REQUESTS {
@@ -157,5 +158,5 @@ fn owner_cut_off_from_redis_stops_serving_and_marks_its_streams() {
     proxy.heal();
     assert_eq!(owner.get("/readyz").status, 200);
     assert_eq!(owner.additions(&session), 1);
-    assert!(own.any(|frame| frame["type"] == "restored"));
+    assert!(local.any(|frame| frame["type"] == "restored"));
 }

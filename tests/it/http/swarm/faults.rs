@@ -12,29 +12,29 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
 use crate::http::client::{get, request};
-use crate::http::keeping::{ORDER, opening};
-use crate::http::swarm::account::Account;
-use crate::http::swarm::clients::{Balancer, Client, Heard, Session};
+use crate::http::persistence::{ORDER, open_request};
+use crate::http::swarm::clients::{Client, LoadBalancer, Session, StreamStats};
 use crate::http::swarm::node::{Node, eventually};
-use crate::http::swarm::proxy::Cut;
+use crate::http::swarm::outcomes::Outcomes;
+use crate::http::swarm::proxy::PartitionMode;
 use crate::storage::Redis;
-use crate::support::Draws;
+use crate::support::TestRng;
 use crate::sweep::sample_or_full;
 
 const NODES: usize = 4;
 const LEASE: Duration = Duration::from_millis(500);
 
 const KINDS: [Fault; 5] =
-    [Fault::Kill, Fault::Stop, Fault::Cut, Fault::RollingRestart, Fault::RedisRestart];
+    [Fault::Kill, Fault::Freeze, Fault::Partition, Fault::RollingRestart, Fault::RedisRestart];
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
     /// `kill -9` of an owner. It starts again at once, or when all clients are served without it.
     Kill,
     /// An owner stands still for twice the lease.
-    Stop,
+    Freeze,
     /// An owner and another node do not reach each other for three leases.
-    Cut,
+    Partition,
     /// One node after the other drains and starts again.
     RollingRestart,
     /// The Redis is killed, and starts again with its data or without.
@@ -42,113 +42,122 @@ enum Fault {
 }
 
 #[test]
-fn under_faults_every_kept_update_counts_once_and_streams_end_only_with_their_own_node() {
-    let usual = sample_or_full("2,1,1,1,2", "4,2,3,1,2");
-    let counts = std::env::var("SWARM_FAULTS").unwrap_or(usual.to_owned());
+fn durable_updates_apply_once_and_streams_survive_faults() {
+    let default_counts = sample_or_full("2,1,1,1,2", "4,2,3,1,2");
+    let counts = std::env::var("SWARM_FAULTS").unwrap_or(default_counts.to_owned());
     let mut faults = vec![];
     for (kind, count) in KINDS.into_iter().zip(counts.split(',')) {
         faults.extend((0..count.parse().unwrap()).map(|number| (kind, number)));
     }
-    let mut swarm = Swarm::start();
-    swarm.clients.await_progress();
+    let mut cluster = Cluster::start();
+    cluster.clients.await_progress();
     while !faults.is_empty() {
-        let (fault, number) = faults.swap_remove(swarm.draws.below(faults.len()));
+        let (fault, number) = faults.swap_remove(cluster.rng.below(faults.len()));
         println!("{fault:?} {number}");
-        swarm.strike(fault, number);
-        swarm.clients.await_progress();
-        swarm.await_health();
+        cluster.inject(fault, number);
+        cluster.clients.await_progress();
+        cluster.await_health();
     }
-    swarm.finish();
+    cluster.finish();
     println!("{counts} of {KINDS:?}");
-    swarm.report();
+    cluster.report();
 }
 
-struct Swarm {
+struct Cluster {
     nodes: Vec<Node>,
     redis: Redis,
     system: LinearSystem,
-    balancer: Arc<Balancer>,
+    balancer: Arc<LoadBalancer>,
     sessions: Vec<Arc<Session>>,
     clients: Clients,
-    draws: Draws,
+    rng: TestRng,
 }
 
 #[derive(Default)]
 struct Clients {
-    senders: Vec<Running>,
-    listeners: Vec<Running>,
+    senders: Vec<ClientThread>,
+    subscribers: Vec<ClientThread>,
 }
 
-struct Running {
+struct ClientThread {
     thread: JoinHandle<()>,
     version: Arc<AtomicU64>,
 }
 
-impl Swarm {
+impl Cluster {
     /// Each node opens a session, which gets two senders and two listeners.
     #[allow(clippy::disallowed_methods, reason = "a failed test must not wait for its clients")]
     fn start() -> Self {
         let redis = Redis::start();
         let flags = format!("--durability sync --lease {}ms", LEASE.as_millis());
         let nodes: Vec<Node> = (0..NODES).map(|_| Node::start(&redis, &flags)).collect();
-        let balancer = Arc::new(Balancer::before(nodes.iter().map(|node| node.address).collect()));
+        let balancer = Arc::new(LoadBalancer::new(nodes.iter().map(|node| node.address).collect()));
         let system = gallery::diagonally_dominant(ORDER, 1_000, 5).unwrap();
         let (mut sessions, mut clients, mut seed) = (vec![], Clients::default(), 0);
         for node in &nodes {
             node.await_nodes(NODES);
-            let path = node.open(&opening(&system));
+            let path = node.open(&open_request(&system));
             let session = Arc::new(Session { path, ..Session::default() });
             let mut run = |role: fn(Client)| {
                 seed += 1;
-                let (draws, version) = (Draws::seeded(seed), Arc::<AtomicU64>::default());
-                let (balancer, session, told) =
+                let (rng, version) = (TestRng::seeded(seed), Arc::<AtomicU64>::default());
+                let (balancer, session, shared_version) =
                     (balancer.clone(), session.clone(), version.clone());
                 let thread = std::thread::spawn(move || {
-                    role(Client { balancer: &balancer, session: &session, draws, version: &told });
+                    role(Client {
+                        balancer: &balancer,
+                        session: &session,
+                        rng,
+                        version: &shared_version,
+                    });
                 });
-                Running { thread, version }
+                ClientThread { thread, version }
             };
-            clients.senders.extend([run(|it| it.send_named()), run(|it| it.send_unnamed())]);
-            clients.listeners.extend([run(|it| it.listen()), run(|it| it.listen())]);
+            clients.senders.extend([run(|it| it.send_keyed()), run(|it| it.send_unkeyed())]);
+            clients.subscribers.extend([run(|it| it.subscribe()), run(|it| it.subscribe())]);
             sessions.push(session);
         }
-        Self { nodes, redis, system, balancer, sessions, clients, draws: Draws::seeded(0) }
+        Self { nodes, redis, system, balancer, sessions, clients, rng: TestRng::seeded(0) }
     }
 
     /// The faults of one kind differ by their `number`.
     #[allow(clippy::disallowed_methods, reason = "a fault lasts for a given time")]
-    fn strike(&mut self, fault: Fault, number: usize) {
-        let owner = self.draw_owner();
+    fn inject(&mut self, fault: Fault, number: usize) {
+        let owner = self.random_owner();
         match fault {
-            Fault::Kill => self.balancer.without(owner, || {
+            Fault::Kill => self.balancer.with_node_down(owner, || {
                 self.nodes[owner].kill();
                 if number.is_multiple_of(2) {
                     self.clients.await_progress();
                 }
-                self.nodes[owner].start_again();
+                self.nodes[owner].restart();
             }),
-            Fault::Stop => {
+            Fault::Freeze => {
                 self.nodes[owner].process.signal("-STOP");
                 std::thread::sleep(2 * LEASE);
                 self.nodes[owner].process.signal("-CONT");
             }
-            Fault::Cut => {
-                let other = &self.nodes[(owner + 1 + self.draws.below(NODES - 1)) % NODES];
+            Fault::Partition => {
+                let other = &self.nodes[(owner + 1 + self.rng.below(NODES - 1)) % NODES];
                 let owner = &self.nodes[owner];
-                let cut = [Cut::Silent, Cut::Answers, Cut::Broken][number % 3];
-                owner.cut_off(other, cut);
-                other.cut_off(owner, cut);
+                let mode = [
+                    PartitionMode::Blackhole,
+                    PartitionMode::HoldResponses,
+                    PartitionMode::Disconnect,
+                ][number % 3];
+                owner.partition_from(other, mode);
+                other.partition_from(owner, mode);
                 std::thread::sleep(3 * LEASE);
                 owner.proxy().heal();
                 other.proxy().heal();
             }
             Fault::RollingRestart => {
-                for (at, node) in self.nodes.iter_mut().enumerate() {
-                    self.balancer.without(at, || {
+                for (index, node) in self.nodes.iter_mut().enumerate() {
+                    self.balancer.with_node_down(index, || {
                         // With 1 it says that it could not write all: on a busy machine its lease may just have lapsed.
                         let code = node.drain();
                         assert!(matches!(code, Some(0 | 1)), "{code:?}");
-                        node.start_again();
+                        node.restart();
                     });
                 }
             }
@@ -157,9 +166,9 @@ impl Swarm {
                 self.nodes.iter().for_each(|node| drop(node.await_nodes(NODES)));
                 self.redis.kill();
                 if number.is_multiple_of(2) {
-                    self.redis.forget();
+                    self.redis.wipe_data();
                 }
-                self.redis.go_on();
+                self.redis.restart();
             }
         }
     }
@@ -173,9 +182,9 @@ impl Swarm {
         }
     }
 
-    fn draw_owner(&mut self) -> usize {
-        let session = &self.sessions[self.draws.below(self.sessions.len())];
-        let status = self.nodes[self.draws.below(NODES)].get(&session.path).json();
+    fn random_owner(&mut self) -> usize {
+        let session = &self.sessions[self.rng.below(self.sessions.len())];
+        let status = self.nodes[self.rng.below(NODES)].get(&session.path).json();
         let owner = self.nodes.iter().position(|node| status["owner"] == node.name());
         owner.unwrap_or_else(|| panic!("{status}"))
     }
@@ -183,31 +192,36 @@ impl Swarm {
     /// Checks each solution at each node, and has every listener hear the end.
     fn finish(&mut self) {
         self.balancer.is_closed.store(true, SeqCst);
-        self.clients.senders.drain(..).for_each(Running::join);
+        self.clients.senders.drain(..).for_each(ClientThread::join);
         for (session, deleter) in self.sessions.iter().zip(&self.nodes) {
             for node in &self.nodes {
-                session.account.lock().unwrap().check(&self.system, &node.solution(&session.path));
+                session.outcomes.lock().unwrap().check(&self.system, &node.solution(&session.path));
             }
-            let line = format!("DELETE {}", session.path);
-            assert_eq!(deleter.served(|| request(deleter.address, &line, &[], b"")).status, 204);
+            let request_line = format!("DELETE {}", session.path);
+            assert_eq!(
+                deleter.retry_on_503(|| request(deleter.address, &request_line, &[], b"")).status,
+                204
+            );
         }
-        self.clients.listeners.drain(..).for_each(Running::join);
+        self.clients.subscribers.drain(..).for_each(ClientThread::join);
     }
 
     fn report(&self) {
-        let updates = |count: fn(&Account) -> usize| -> usize {
-            self.sessions.iter().map(|it| count(&it.account.lock().unwrap())).sum()
+        let update_total = |count: fn(&Outcomes) -> usize| -> usize {
+            self.sessions.iter().map(|it| count(&it.outcomes.lock().unwrap())).sum()
         };
-        let heard = |count: fn(&Heard) -> usize| -> usize {
-            self.sessions.iter().map(|it| count(&it.heard.lock().unwrap())).sum()
+        let stream_total = |count: fn(&StreamStats) -> usize| -> usize {
+            self.sessions.iter().map(|it| count(&it.stream_stats.lock().unwrap())).sum()
         };
-        let (kept, twice) = (updates(|it| it.kept.len()), updates(|it| it.duplicates));
-        let (unknown, refused) = (updates(|it| it.unknown.len()), updates(|it| it.refused));
+        let (durable, duplicates) =
+            (update_total(|it| it.durable.len()), update_total(|it| it.duplicates));
+        let (unknown, rejected) =
+            (update_total(|it| it.unknown.len()), update_total(|it| it.rejected));
         println!(
-            "updates: {kept} kept ({twice} as duplicates), {unknown} unknown, {refused} refused"
+            "updates: {durable} kept ({duplicates} as duplicates), {unknown} unknown, {rejected} refused"
         );
-        let (streams, frames) = (heard(|it| it.streams), heard(|it| it.frames));
-        let (restored, gaps) = (heard(|it| it.restored), heard(|it| it.gaps));
+        let (streams, frames) = (stream_total(|it| it.streams), stream_total(|it| it.frames));
+        let (restored, gaps) = (stream_total(|it| it.restored), stream_total(|it| it.gaps));
         println!("{streams} streams: {frames} frames, {restored} restored, {gaps} gaps");
     }
 }
@@ -215,7 +229,7 @@ impl Swarm {
 impl Clients {
     /// Waits until every client has been told of newer versions, more often than answers under way explain.
     fn await_progress(&self) {
-        let all = || self.senders.iter().chain(&self.listeners);
+        let all = || self.senders.iter().chain(&self.subscribers);
         for _ in 0..5 {
             let before: Vec<u64> = all().map(|client| client.version.load(SeqCst)).collect();
             for (number, (client, before)) in all().zip(before).enumerate() {
@@ -228,7 +242,7 @@ impl Clients {
     }
 }
 
-impl Running {
+impl ClientThread {
     fn join(self) {
         eventually("a client comes to its end", || self.thread.is_finished().then_some(()));
         self.thread.join().unwrap();

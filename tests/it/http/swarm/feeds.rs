@@ -2,24 +2,24 @@
 
 use serde_json::{Value, json};
 
-use crate::http::access::code_of;
+use crate::http::access::problem_code;
 use crate::http::client::{get, post_json};
-use crate::http::feeds::{COSTS, addition, first_error, following};
-use crate::http::swarm::node::{IDENTITY, Node, PATIENT, eventually};
+use crate::http::feeds::{COSTS, first_error, increment, system_with_feeds};
+use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node, eventually};
 use crate::storage::Redis;
-use crate::support::Draws;
+use crate::support::TestRng;
 
 fn send(node: &Node, update: &Value) -> Value {
     post_json(node.address, COSTS, &update.to_string()).json()
 }
 
 #[test]
-fn updates_at_any_node_count_once_and_in_order_while_owners_are_killed() {
+fn feed_updates_apply_once_and_in_order_across_failovers() {
     let redis = Redis::start();
     // Without `sync` a killed owner has worked in more than it has kept.
     let mut nodes = ["--lease 500ms", "--lease 500ms", "--lease 500ms --durability sync"]
         .map(|flags| Node::start(&redis, flags));
-    let (mut draws, mut total, mut sequence) = (Draws::seeded(36), 0, 0);
+    let (mut rng, mut total, mut sequence) = (TestRng::seeded(36), 0, 0);
     // Each with the total at its opening.
     let mut sessions = vec![];
     for victim in [0, 1, 2] {
@@ -34,15 +34,16 @@ fn updates_at_any_node_count_once_and_in_order_while_owners_are_killed() {
             if step == 20 {
                 nodes[victim].kill();
             }
-            let amounts = [0; 2].map(|_| 1 + draws.below(1_000) as i64);
-            let mut any = || &nodes[(victim + 1 + draws.below(if step < 20 { 3 } else { 2 })) % 3];
+            let amounts = [0; 2].map(|_| 1 + rng.below(1_000) as i64);
+            let mut any_node =
+                || &nodes[(victim + 1 + rng.below(if step < 20 { 3 } else { 2 })) % 3];
             // It fits only right after the one before it.
-            let mut named = addition("a", amounts[0], Some(sequence));
-            named["rhs_updates"] =
+            let mut keyed = increment("a", amounts[0], Some(sequence));
+            keyed["rhs_updates"] =
                 json!([{"index": 1, "old_value": sequence, "new_value": sequence + 1}]);
-            assert_eq!(send(any(), &named)["status"], "accepted");
-            assert_eq!(send(any(), &addition("b", amounts[1], None))["status"], "accepted");
-            assert_eq!(send(any(), &named)["status"], "duplicate");
+            assert_eq!(send(any_node(), &keyed)["status"], "accepted");
+            assert_eq!(send(any_node(), &increment("b", amounts[1], None))["status"], "accepted");
+            assert_eq!(send(any_node(), &keyed)["status"], "duplicate");
             total += amounts[0] + amounts[1];
             sequence += 1;
         }
@@ -53,18 +54,18 @@ fn updates_at_any_node_count_once_and_in_order_while_owners_are_killed() {
                 assert_eq!([&cursor["rejected"], &cursor["gaps"]], [0, 0]);
             }
         }
-        nodes[victim].start_again();
+        nodes[victim].restart();
     }
 }
 
 #[test]
-fn a_listener_hears_of_an_update_at_another_node_without_asking() {
+fn feed_update_at_another_node_is_pushed_to_subscribers() {
     let redis = Redis::start();
-    let [owner, other] = [PATIENT; 2].map(|flags| Node::start(&redis, flags));
-    let session = owner.open(&following(json!(["prices"])));
+    let [owner, other] = [LONG_LEASE; 2].map(|flags| Node::start(&redis, flags));
+    let session = owner.open(&system_with_feeds(json!(["prices"])));
     let mut frames = owner.get(&format!("{session}/stream")).frames();
     assert!(frames.any(|frame| frame["type"] == "session_opened"));
-    send(&other, &addition("prices", 1, None));
+    send(&other, &increment("prices", 1, None));
     assert!(
         frames
             .take_while(|frame| frame["type"] != "heartbeat")
@@ -73,12 +74,16 @@ fn a_listener_hears_of_an_update_at_another_node_without_asking() {
 }
 
 #[test]
-fn a_parked_session_reads_on_and_tells_what_the_feed_no_longer_has() {
+fn evicted_session_catches_up_and_reports_feed_gaps() {
     let redis = Redis::start();
-    let node = Node::start(&redis, &format!("{PATIENT} --max-sessions 1 --evictable-after 100ms"));
+    let node =
+        Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 1 --evictable-after 100ms"));
     let other = node.open(IDENTITY);
-    assert!(!redis.ask(&["INFO", "commandstats"]).contains("eval"), "nobody follows a feed yet");
-    let body = following(json!(["prices"]));
+    assert!(
+        !redis.command(&["INFO", "commandstats"]).contains("eval"),
+        "nobody follows a feed yet"
+    );
+    let body = system_with_feeds(json!(["prices"]));
     let session = eventually("there is room", || {
         let opened = post_json(node.address, "/api/v1/sessions", &body).json();
         Some(format!("/api/v1/sessions/{}", opened["session_id"].as_str()?))
@@ -90,43 +95,44 @@ fn a_parked_session_reads_on_and_tells_what_the_feed_no_longer_has() {
             )
         })
     };
-    let add = |amount| send(&node, &addition("prices", amount, None));
+    let add = |amount| send(&node, &increment("prices", amount, None));
     add(1);
     assert_eq!(fetch(&session), 1.0);
     fetch(&other);
     // More than one page.
-    assert_eq!(send(&node, &vec![addition("prices", 2, None); 2_000].into())["accepted"], 2_000);
+    assert_eq!(send(&node, &vec![increment("prices", 2, None); 2_000].into())["accepted"], 2_000);
     assert_eq!(node.get(&session).json()["state"], "evicted");
     assert_eq!(fetch(&session), 4_001.0);
 
     fetch(&other);
     add(4);
     add(8);
-    let keys = redis.ask(&["KEYS", "weir:feeds:*:log"]);
-    redis.ask(&["XTRIM", keys.trim(), "MAXLEN", "1"]);
+    let keys = redis.command(&["KEYS", "weir:feeds:*:log"]);
+    redis.command(&["XTRIM", keys.trim(), "MAXLEN", "1"]);
     assert_eq!(fetch(&session), 4_009.0);
     assert_eq!(node.get(&session).json()["feeds"][0]["gaps"], 1);
 }
 
 #[test]
-fn a_redis_that_is_away_or_has_lost_a_feed_is_never_passed_over_in_silence() {
+fn redis_outage_and_feed_loss_are_reported() {
     let mut redis = Redis::start();
-    let node = Node::start(&redis, PATIENT);
-    let session = node.open(&following(json!(["prices"])));
-    let [first, second] = [1, 2].map(|it| addition("prices", it, Some(it as u64)));
+    let node = Node::start(&redis, LONG_LEASE);
+    let session = node.open(&system_with_feeds(json!(["prices"])));
+    let [first, second] = [1, 2].map(|it| increment("prices", it, Some(it as u64)));
     send(&node, &first);
     assert_eq!(node.additions(&session), 1);
 
     redis.kill();
-    assert_eq!(code_of(&send(&node, &second)), "outcome-unknown");
+    assert_eq!(problem_code(&send(&node, &second)), "outcome-unknown");
     let read = get(node.address, &format!("{session}/solution?settled=1")).json();
-    let opened = post_json(node.address, "/api/v1/sessions", &following(json!(["prices"]))).json();
-    assert_eq!([code_of(&read), code_of(&opened)], ["store-unavailable"; 2]);
+    let opened =
+        post_json(node.address, "/api/v1/sessions", &system_with_feeds(json!(["prices"]))).json();
+    assert_eq!([problem_code(&read), problem_code(&opened)], ["store-unavailable"; 2]);
 
-    redis.go_on();
-    redis.ask(&["FLUSHALL"]);
+    redis.restart();
+    redis.command(&["FLUSHALL"]);
     // The feed has forgotten the first name, but the session has not.
     assert_eq!(send(&node, &json!([first, second]))["accepted"], 2);
     assert_eq!(node.additions(&session), 3);
-    assert_eq!(code_of(&first_error(node.address, &session)), "feed-gap");
+    assert_eq!(problem_code(&first_error(node.address, &session)), "feed-gap");
 }

@@ -6,7 +6,9 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 
 use crate::http::client::{get, request};
-use crate::http::swarm::node::{IDENTITY, Node, PATIENT, QUICK, eventually, named};
+use crate::http::swarm::node::{
+    IDENTITY, LONG_LEASE, Node, SHORT_LEASE, eventually, idempotency_key,
+};
 use crate::http::systems::poisson;
 use crate::storage::Redis;
 
@@ -15,15 +17,15 @@ fn grid(method: &str) -> String {
     poisson(40, method, json!({ "live": true }))
 }
 
-fn with_memory(redis: &Redis, flags: &str, memory: &str) -> Node {
+fn node_with_memory(redis: &Redis, flags: &str, memory: &str) -> Node {
     Node::start(redis, &format!("{flags} --max-memory {memory} --evictable-after 1h"))
 }
 
 /// Opens a grid and changes it. Gives its path and its solution.
-fn changed_grid(node: &Node, method: &str) -> (String, Vec<f64>) {
+fn open_updated_grid(node: &Node, method: &str) -> (String, Vec<f64>) {
     let session = node.open(&grid(method));
-    let answer = node.served(|| node.add(&session, named(1))).json();
-    assert_eq!(answer["durability"], "durable", "{answer}");
+    let response = node.retry_on_503(|| node.add(&session, idempotency_key(1))).json();
+    assert_eq!(response["durability"], "durable", "{response}");
     let x = node.solution(&session);
     (session, x)
 }
@@ -35,11 +37,12 @@ fn check_solution(node: &Node, (session, x): &(String, Vec<f64>)) {
 }
 
 #[test]
-fn new_sessions_that_outgrow_their_node_go_on_at_one_with_room() {
+fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
     let redis = Redis::start();
-    let (small, large) = (with_memory(&redis, PATIENT, "2500KiB"), Node::start(&redis, PATIENT));
-    let (_, x) = changed_grid(&large, "direct");
-    let sessions = [(); 4].map(|()| (changed_grid(&small, "direct").0, x.clone()));
+    let (small, large) =
+        (node_with_memory(&redis, LONG_LEASE, "2500KiB"), Node::start(&redis, LONG_LEASE));
+    let (_, x) = open_updated_grid(&large, "direct");
+    let sessions = [(); 4].map(|()| (open_updated_grid(&small, "direct").0, x.clone()));
     eventually("one has moved", || {
         sessions.iter().for_each(|session| check_solution(&small, session));
         let mut statuses = sessions.iter().map(|(session, _)| small.get(session).json());
@@ -48,25 +51,32 @@ fn new_sessions_that_outgrow_their_node_go_on_at_one_with_room() {
 }
 
 #[test]
-fn a_drain_loses_no_session_though_the_first_to_take_them_up_has_room_for_few() {
+fn drain_loses_no_session_when_successor_is_short_of_memory() {
     let redis = Redis::start();
     // With its long lease the roomy node takes nothing over by itself.
-    let [mut owner, _roomy] = [PATIENT; 2].map(|flags| Node::start(&redis, flags));
-    let small = with_memory(&redis, QUICK, "3MiB");
-    let sessions: Vec<_> =
-        ["hybrid", "direct"].repeat(4).into_iter().map(|it| changed_grid(&owner, it)).collect();
+    let [mut owner, _large] = [LONG_LEASE; 2].map(|flags| Node::start(&redis, flags));
+    let small = node_with_memory(&redis, SHORT_LEASE, "3MiB");
+    let sessions: Vec<_> = ["hybrid", "direct"]
+        .repeat(4)
+        .into_iter()
+        .map(|it| open_updated_grid(&owner, it))
+        .collect();
     owner.drain();
     for (session, _) in &sessions {
-        assert_eq!(small.served(|| small.add(session, named(1))).json()["status"], "duplicate");
+        assert_eq!(
+            small.retry_on_503(|| small.add(session, idempotency_key(1))).json()["status"],
+            "duplicate"
+        );
     }
     sessions.iter().for_each(|session| check_solution(&small, session));
 }
 
 #[test]
-fn a_session_that_fits_nowhere_says_so_and_waits_for_a_larger_node() {
+fn oversized_session_reports_error_and_waits_for_a_larger_node() {
     let redis = Redis::start();
-    let (mut owner, tiny) = (Node::start(&redis, PATIENT), with_memory(&redis, QUICK, "400KiB"));
-    let session = changed_grid(&owner, "hybrid");
+    let (mut owner, tiny) =
+        (Node::start(&redis, LONG_LEASE), node_with_memory(&redis, SHORT_LEASE, "400KiB"));
+    let session = open_updated_grid(&owner, "hybrid");
     let frames = tiny.get(&format!("{}/stream", session.0)).frames();
     owner.drain();
     assert_eq!(frames.last().unwrap()["reason"], "memory_budget");
@@ -96,19 +106,19 @@ fn a_session_that_fits_nowhere_says_so_and_waits_for_a_larger_node() {
     drop(lines);
     assert!(curl.wait().unwrap().success());
 
-    owner.start_again();
+    owner.restart();
     check_solution(&tiny, &session);
 }
 
 #[test]
-fn on_a_single_server_it_comes_back_when_another_session_has_gone() {
+fn oversized_session_is_restored_when_memory_is_freed() {
     let redis = Redis::start();
-    let node = with_memory(&redis, PATIENT, "2500KiB");
-    let (first, x) = changed_grid(&node, "direct");
+    let node = node_with_memory(&redis, LONG_LEASE, "2500KiB");
+    let (first, x) = open_updated_grid(&node, "direct");
     let second = node.open(&grid("direct"));
     let (waiting, staying) = eventually("one has no room", || {
         [(&first, &second), (&second, &first)].into_iter().find(|(it, _)| {
-            node.add(it, named(1)).json()["type"] == "/problems/insufficient-memory"
+            node.add(it, idempotency_key(1)).json()["type"] == "/problems/insufficient-memory"
         })
     });
     // A browser would not come again after a refusal.
@@ -116,6 +126,6 @@ fn on_a_single_server_it_comes_back_when_another_session_has_gone() {
     let headers = [("accept", "text/event-stream"), ("last-event-id", &last_event)];
     assert_eq!(request(node.address, &format!("GET {waiting}/stream"), &headers, b"").status, 200);
     assert_eq!(request(node.address, &format!("DELETE {staying}"), &[], b"").status, 204);
-    assert_eq!(node.served(|| node.add(waiting, named(1))).status, 200);
+    assert_eq!(node.retry_on_503(|| node.add(waiting, idempotency_key(1))).status, 200);
     check_solution(&node, &(waiting.clone(), x));
 }

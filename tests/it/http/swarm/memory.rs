@@ -10,22 +10,22 @@ use socket2::{Domain, Socket, Type};
 
 use crate::http::client::Response;
 use crate::http::process::peak_bytes;
-use crate::http::swarm::node::{Node, PATIENT};
+use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::http::systems::poisson;
 use crate::storage::Redis;
 
 const STREAMS: u64 = 1_000;
 /// The bound that the guide states for each relayed stream.
-const STREAM_BYTES_MAX: u64 = 512 << 10;
+const MAX_STREAM_BYTES: u64 = 512 << 10;
 
 #[test]
-fn a_thousand_readers_that_have_stopped_cost_their_relay_no_more_than_stated() {
+fn stalled_readers_stay_within_documented_relay_memory() {
     // The nodes inherit this. Huge pages would round their memory up.
     let _ = disable_transparent_huge_pages(true);
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let (redis, flags) =
-        (Redis::start(), format!("{PATIENT} --stall-timeout 1h --max-streams 2000"));
+        (Redis::start(), format!("{LONG_LEASE} --stall-timeout 1h --max-streams 2000"));
     let [owner, relay] = [&flags; 2].map(|flags| Node::start(&redis, flags));
     let options = json!({
         "tolerance": 1e-12, "max_iterations": 100_000_000u64, "update_every": 1, "damping": 0.01,
@@ -33,30 +33,38 @@ fn a_thousand_readers_that_have_stopped_cost_their_relay_no_more_than_stated() {
     let session = owner.open(&poisson(30, "jacobi", options));
     assert_eq!(relay.get(&session).status, 200);
     let before = peak_bytes(relay.process.id());
-    let line = format!("GET {session}/stream");
-    let sockets: Vec<_> =
-        (0..STREAMS).map(|_| ask(connect_narrowly(relay.address), &line)).collect();
-    let readers: Vec<_> = sockets.into_iter().map(|socket| Response::of(&line, socket)).collect();
+    let request_line = format!("GET {session}/stream");
+    let sockets: Vec<_> = (0..STREAMS)
+        .map(|_| send_request(connect_with_small_buffer(relay.address), &request_line))
+        .collect();
+    let readers: Vec<_> =
+        sockets.into_iter().map(|socket| Response::read_from(&request_line, socket)).collect();
     assert!(readers.iter().all(|reader| reader.status == 200));
     assert_eq!(relay.get(&session).json()["subscribers"], STREAMS);
 
     // All buffers are full when one more reader is served, and the link carries less than a frame for each of the others.
     loop {
-        let carried = owner.proxy().carried_bytes();
-        let reader = Response::of(&line, ask(TcpStream::connect(relay.address).unwrap(), &line));
+        let forwarded = owner.proxy().forwarded_bytes();
+        let reader = Response::read_from(
+            &request_line,
+            send_request(TcpStream::connect(relay.address).unwrap(), &request_line),
+        );
         assert_eq!(reader.frames().take(50).count(), 50);
-        let is_full = owner.proxy().carried_bytes() - carried < 400 * STREAMS;
-        let grown = (peak_bytes(relay.process.id()) - before) / STREAMS;
-        assert!(grown < STREAM_BYTES_MAX, "{grown} bytes for each stream");
+        let is_full = owner.proxy().forwarded_bytes() - forwarded < 400 * STREAMS;
+        let bytes_per_stream = (peak_bytes(relay.process.id()) - before) / STREAMS;
+        assert!(bytes_per_stream < MAX_STREAM_BYTES, "{bytes_per_stream} bytes for each stream");
         if is_full {
-            println!("{grown} bytes for each stream, after {} over the link", carried / STREAMS);
+            println!(
+                "{bytes_per_stream} bytes for each stream, after {} over the link",
+                forwarded / STREAMS
+            );
             break;
         }
     }
 }
 
 /// A connection that is soon full.
-fn connect_narrowly(address: SocketAddr) -> TcpStream {
+fn connect_with_small_buffer(address: SocketAddr) -> TcpStream {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.set_recv_buffer_size(1 << 10).unwrap();
     // The system gives the sender a buffer by the size of segments.
@@ -66,7 +74,9 @@ fn connect_narrowly(address: SocketAddr) -> TcpStream {
 }
 
 /// Sends a request, whose answer may take any time.
-fn ask(mut socket: TcpStream, line: &str) -> TcpStream {
-    socket.write_all(format!("{line} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes()).unwrap();
+fn send_request(mut socket: TcpStream, request_line: &str) -> TcpStream {
+    socket
+        .write_all(format!("{request_line} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes())
+        .unwrap();
     socket
 }

@@ -8,13 +8,13 @@ use socket2::{Domain, Socket, Type};
 
 use crate::http::client::{Response, get, post_json};
 use crate::http::process::Process;
-use crate::http::swarm::proxy::{Cut, Proxy};
+use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::storage::Redis;
 
 /// Flags of a node with the longest lease, which a busy machine does not let lapse.
-pub const PATIENT: &str = "--durability sync --lease 10s";
+pub const LONG_LEASE: &str = "--durability sync --lease 10s";
 /// Flags of a node that soon notices what others do.
-pub const QUICK: &str = "--durability sync --lease 300ms";
+pub const SHORT_LEASE: &str = "--durability sync --lease 300ms";
 
 /// A live system whose solution is `b`.
 pub const IDENTITY: &str =
@@ -47,7 +47,7 @@ impl Node {
         Self { process, address, advertised, proxy, flags, _ports: ports }
     }
 
-    pub fn start_again(&mut self) {
+    pub fn restart(&mut self) {
         (self.proxy, self.process) = launch(self.address, self.advertised, &self.flags);
     }
 
@@ -69,8 +69,8 @@ impl Node {
     }
 
     /// Cuts the connections that the other node dials to this one.
-    pub fn cut_off(&self, other: &Self, cut: Cut) {
-        self.proxy().cut(other.process.id(), cut);
+    pub fn partition_from(&self, other: &Self, mode: PartitionMode) {
+        self.proxy().partition(other.process.id(), mode);
     }
 
     /// How answers name it.
@@ -81,26 +81,26 @@ impl Node {
     /// Waits until it lists so many nodes, with itself.
     pub fn await_nodes(&self, count: usize) -> Vec<Value> {
         eventually("the nodes know each other", || {
-            let swarm = get(self.address, "/api/v1/swarm").json();
-            swarm["nodes"].as_array().filter(|nodes| nodes.len() == count).cloned()
+            let cluster = get(self.address, "/api/v1/swarm").json();
+            cluster["nodes"].as_array().filter(|nodes| nodes.len() == count).cloned()
         })
     }
 
     /// Opens a session and returns its path.
     pub fn open(&self, body: &str) -> String {
-        let opened = self.served(|| post_json(self.address, "/api/v1/sessions", body)).json();
+        let opened = self.retry_on_503(|| post_json(self.address, "/api/v1/sessions", body)).json();
         let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
         format!("/api/v1/sessions/{id}")
     }
 
     pub fn get(&self, path: &str) -> Response {
-        self.served(|| get(self.address, path))
+        self.retry_on_503(|| get(self.address, path))
     }
 
     /// Asks again after a 503, as clients do: on a busy machine short leases lapse.
-    pub fn served(&self, ask: impl Fn() -> Response) -> Response {
-        let claim = format!("{} answers", self.name());
-        eventually(&claim, || Some(ask()).filter(|answer| answer.status != 503))
+    pub fn retry_on_503(&self, send: impl Fn() -> Response) -> Response {
+        let description = format!("{} answers", self.name());
+        eventually(&description, || Some(send()).filter(|response| response.status != 503))
     }
 
     /// Adds 1 to the first entry of `b`, by an update that has these members beside.
@@ -122,20 +122,20 @@ impl Node {
 }
 
 /// The members that give an update a name.
-pub fn named(sequence: u64) -> Value {
+pub fn idempotency_key(sequence: u64) -> Value {
     json!({"source_node": "test", "sequence": sequence})
 }
 
 /// Looks until something is found, for a minute at least.
 #[track_caller]
-pub fn eventually<T>(claim: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn eventually<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     for _ in 0..6_000 {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
         pause();
     }
-    panic!("it never came true that {claim}");
+    panic!("it never came true that {description}");
 }
 
 #[allow(clippy::disallowed_methods, reason = "a client that waits before it asks again")]

@@ -10,13 +10,13 @@ use socket2::SockRef;
 
 /// What becomes of the connections that one process dials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cut {
+pub enum PartitionMode {
     /// No byte arrives until the cut heals.
-    Silent,
+    Blackhole,
     /// Requests arrive. Answers wait until the cut heals.
-    Answers,
+    HoldResponses,
     /// A connection breaks in place of its next bytes.
-    Broken,
+    Disconnect,
 }
 
 /// Its port refuses connections once it is dropped.
@@ -28,23 +28,23 @@ pub struct Proxy {
 #[derive(Default)]
 struct Gate {
     /// The process that is cut off, and how.
-    cut: Mutex<Option<(u32, Cut)>>,
+    partition: Mutex<Option<(u32, PartitionMode)>>,
     changed: Condvar,
     connections: Mutex<Vec<Weak<Connection>>>,
-    carried_bytes: AtomicU64,
+    forwarded_bytes: AtomicU64,
 }
 
 struct Connection {
-    dialer: TcpStream,
+    client: TcpStream,
     node: TcpStream,
     /// What the dialer's end is called among the files of its process.
-    name: OnceLock<String>,
+    socket_name: OnceLock<String>,
 }
 
 #[derive(Clone, Copy)]
-enum Way {
-    There,
-    Back,
+enum Direction {
+    Upstream,
+    Downstream,
 }
 
 impl Proxy {
@@ -53,29 +53,30 @@ impl Proxy {
         let (listener, gate) = (TcpListener::bind(address).unwrap(), Arc::<Gate>::default());
         let proxy = Self { listener: listener.try_clone().unwrap(), gate: gate.clone() };
         std::thread::spawn(move || {
-            while let Ok((dialer, _)) = listener.accept() {
+            while let Ok((client, _)) = listener.accept() {
                 let Ok(node) = TcpStream::connect(node) else { continue };
-                let connection = Arc::new(Connection { dialer, node, name: OnceLock::new() });
+                let connection =
+                    Arc::new(Connection { client, node, socket_name: OnceLock::new() });
                 gate.connections.lock().unwrap().push(Arc::downgrade(&connection));
-                for way in [Way::There, Way::Back] {
+                for direction in [Direction::Upstream, Direction::Downstream] {
                     let (gate, connection) = (gate.clone(), connection.clone());
-                    std::thread::spawn(move || connection.carry(way, &gate));
+                    std::thread::spawn(move || connection.forward(direction, &gate));
                 }
             }
         });
         proxy
     }
 
-    pub fn cut(&self, process: u32, cut: Cut) {
-        self.gate.set(Some((process, cut)));
+    pub fn partition(&self, pid: u32, partition: PartitionMode) {
+        self.gate.set(Some((pid, partition)));
     }
 
     pub fn heal(&self) {
         self.gate.set(None);
     }
 
-    pub fn carried_bytes(&self) -> u64 {
-        self.gate.carried_bytes.load(Ordering::Relaxed)
+    pub fn forwarded_bytes(&self) -> u64 {
+        self.gate.forwarded_bytes.load(Ordering::Relaxed)
     }
 
     /// Breaks all present connections. What they held back is lost.
@@ -93,20 +94,24 @@ impl Drop for Proxy {
 }
 
 impl Gate {
-    fn set(&self, cut: Option<(u32, Cut)>) {
-        *self.cut.lock().unwrap() = cut;
+    fn set(&self, partition: Option<(u32, PartitionMode)>) {
+        *self.partition.lock().unwrap() = partition;
         self.changed.notify_all();
     }
 
     /// Waits while bytes are held back, and tells whether they pass.
-    fn lets_pass(&self, connection: &Connection, way: Way) -> bool {
+    fn wait_to_forward(&self, connection: &Connection, direction: Direction) -> bool {
         loop {
-            let cut = *self.cut.lock().unwrap();
-            match (cut.filter(|(process, _)| connection.is_of(*process)), way) {
-                (None, _) | (Some((_, Cut::Answers)), Way::There) => return true,
-                (Some((_, Cut::Broken)), _) => return false,
-                (Some((_, Cut::Silent | Cut::Answers)), _) => {
-                    drop(self.changed.wait_while(self.cut.lock().unwrap(), |now| *now == cut));
+            let partition = *self.partition.lock().unwrap();
+            match (partition.filter(|(pid, _)| connection.is_from_process(*pid)), direction) {
+                (None, _) | (Some((_, PartitionMode::HoldResponses)), Direction::Upstream) => {
+                    return true;
+                }
+                (Some((_, PartitionMode::Disconnect)), _) => return false,
+                (Some((_, PartitionMode::Blackhole | PartitionMode::HoldResponses)), _) => {
+                    drop(self.changed.wait_while(self.partition.lock().unwrap(), |current| {
+                        *current == partition
+                    }));
                 }
             }
         }
@@ -114,42 +119,48 @@ impl Gate {
 }
 
 impl Connection {
-    fn carry(&self, way: Way, gate: &Gate) {
-        let (mut from, mut to) = match way {
-            Way::There => (&self.dialer, &self.node),
-            Way::Back => (&self.node, &self.dialer),
+    fn forward(&self, direction: Direction, gate: &Gate) {
+        let (mut from, mut to) = match direction {
+            Direction::Upstream => (&self.client, &self.node),
+            Direction::Downstream => (&self.node, &self.client),
         };
         let _ = to.set_nodelay(true);
         let mut bytes = vec![0; 64 << 10];
         loop {
             let count = from.read(&mut bytes).unwrap_or(0);
             // A cut holds back the end of a connection, too.
-            if !gate.lets_pass(self, way) || count == 0 || to.write_all(&bytes[..count]).is_err() {
+            if !gate.wait_to_forward(self, direction)
+                || count == 0
+                || to.write_all(&bytes[..count]).is_err()
+            {
                 return self.close();
             }
-            gate.carried_bytes.fetch_add(count as u64, Ordering::Relaxed);
+            gate.forwarded_bytes.fetch_add(count as u64, Ordering::Relaxed);
         }
     }
 
     fn close(&self) {
-        let _ = self.dialer.shutdown(Shutdown::Both);
+        let _ = self.client.shutdown(Shutdown::Both);
         let _ = self.node.shutdown(Shutdown::Both);
     }
 
     /// Whether this process has dialled it. All nodes have one IP address and TLS hides their keys, so the system is asked.
-    fn is_of(&self, process: u32) -> bool {
+    fn is_from_process(&self, pid: u32) -> bool {
         // The system's table can skip a line while it changes.
-        let name =
-            self.name.get_or_init(|| (0..5).find_map(|_| self.look_up()).unwrap_or_default());
-        let files = fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
-        files.flat_map(|file| fs::read_link(file.path())).any(|it| it.to_str() == Some(name))
+        let socket_name = self
+            .socket_name
+            .get_or_init(|| (0..5).find_map(|_| self.find_socket_name()).unwrap_or_default());
+        let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        files.flat_map(|file| fs::read_link(file.path())).any(|it| it.to_str() == Some(socket_name))
     }
 
-    fn look_up(&self) -> Option<String> {
-        let ends = [self.dialer.peer_addr().ok()?, self.dialer.local_addr().ok()?];
-        let ends = ends.map(|end| format!("0100007F:{:04X}", end.port())).join(" ");
+    fn find_socket_name(&self) -> Option<String> {
+        let endpoints = [self.client.peer_addr().ok()?, self.client.local_addr().ok()?];
+        let endpoints =
+            endpoints.map(|endpoint| format!("0100007F:{:04X}", endpoint.port())).join(" ");
         let table = fs::read_to_string("/proc/net/tcp").unwrap();
-        let inode = table.lines().find(|line| line.contains(&ends))?.split_whitespace().nth(9)?;
+        let inode =
+            table.lines().find(|line| line.contains(&endpoints))?.split_whitespace().nth(9)?;
         Some(format!("socket:[{inode}]"))
     }
 }

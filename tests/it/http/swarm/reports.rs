@@ -2,14 +2,14 @@
 
 use crate::http::client::{get, post_json, request};
 use crate::http::process::Process;
-use crate::http::reports::{Session, fault, join, report, withdrawal};
-use crate::http::swarm::node::{IDENTITY, Node, QUICK, eventually};
+use crate::http::reports::{Session, join, problem_summary, report, withdrawal};
+use crate::http::swarm::node::{IDENTITY, Node, SHORT_LEASE, eventually};
 use crate::storage::Redis;
 
 #[test]
-fn agents_are_known_at_all_nodes_and_reports_outlast_two_owners() {
+fn agents_are_shared_by_all_nodes_and_reports_survive_two_failovers() {
     let redis = Redis::start();
-    let [mut first, mut second] = [QUICK; 2].map(|flags| Node::start(&redis, flags));
+    let [mut first, mut second] = [SHORT_LEASE; 2].map(|flags| Node::start(&redis, flags));
     let mut session = Session::open(first.address, Some("sum"));
     let send = |session: &Session, body| {
         eventually("it counts", || session.send(&body)["system_version"].as_u64())
@@ -19,18 +19,18 @@ fn agents_are_known_at_all_nodes_and_reports_outlast_two_owners() {
         join(second.address, name, value);
         send(&session, report(name, 5, value.into()));
     }
-    assert_eq!(fault(&join(first.address, "a", 9)), "409 agent-conflict /node_id");
+    assert_eq!(problem_summary(&join(first.address, "a", 9)), "409 agent-conflict /node_id");
     // The second owner reads these from the log, and the third from a checkpoint.
     first.kill();
     send(&session, withdrawal("b"));
-    let third = Node::start(&redis, QUICK);
+    let third = Node::start(&redis, SHORT_LEASE);
     second.kill();
     session.server = third.address;
     assert_eq!(send(&session, report("c", 5, 4.0)), 3, "it has counted in the first life");
     send(&session, report("a", 6, 8.0));
-    session.holds(12.0);
+    session.assert_first_cost(12.0);
 
-    first.start_again();
+    first.restart();
     request(first.address, "DELETE /api/v1/swarm/agents/a", &[], b"");
     eventually("the owner misses the agent", || {
         (session.send(&report("a", 6, 8.0))["status"] == 403).then_some(())
@@ -38,28 +38,28 @@ fn agents_are_known_at_all_nodes_and_reports_outlast_two_owners() {
 }
 
 #[test]
-fn without_the_redis_known_agents_go_on_and_others_are_to_try_again() {
+fn redis_outage_serves_known_agents_and_gives_others_503() {
     let mut redis = Redis::start();
     let node = Node::start(&redis, "");
     let session = Session::open(node.address, None);
     join(node.address, "a", 1);
     redis.kill();
     assert_eq!(join(node.address, "b", 2)["status"], 503);
-    let answer = session.send(&[report("a", 1, 3.0), report("b", 1, 5.0)].into());
-    assert_eq!(answer["results"][1]["problem"]["status"], 503, "{answer}");
-    session.holds(3.0);
+    let response = session.send(&[report("a", 1, 3.0), report("b", 1, 5.0)].into());
+    assert_eq!(response["results"][1]["problem"]["status"], 503, "{response}");
+    session.assert_first_cost(3.0);
 }
 
 #[test]
-fn reports_in_a_folder_outlast_parking_and_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().to_str().unwrap();
+fn reports_in_folder_store_survive_eviction_and_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().to_str().unwrap();
     let mut server =
         Process::start(&["--store", store, "--max-sessions", "1", "--evictable-after", "100ms"]);
     let mut session = Session::open(server.address, Some("sum"));
     join(server.address, "a", 1);
     join(server.address, "b", 2);
-    session.accepts(&report("a", 5, 3.0));
+    session.assert_accepted(&report("a", 5, 3.0));
     eventually("it makes room", || {
         (post_json(server.address, "/api/v1/sessions", IDENTITY).status == 201).then_some(())
     });
@@ -67,7 +67,10 @@ fn reports_in_a_folder_outlast_parking_and_a_restart() {
     server.kill();
     let server = Process::start(&["--store", store]);
     session.server = server.address;
-    assert_eq!(fault(&session.send(&report("a", 4, 9.0))), "409 update-too-old /timestamp");
-    session.accepts(&report("b", 1, 4.0));
-    session.holds(7.0);
+    assert_eq!(
+        problem_summary(&session.send(&report("a", 4, 9.0))),
+        "409 update-too-old /timestamp"
+    );
+    session.assert_accepted(&report("b", 1, 4.0));
+    session.assert_first_cost(7.0);
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::http::contract::check_message;
 
 /// No answer of a healthy server takes longer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const MASK: [u8; 4] = [0x12, 0x34, 0x56, 0x78];
 
 pub const CONTINUE: u8 = 0;
@@ -28,7 +28,7 @@ pub struct Socket {
 /// One frame of the protocol.
 #[derive(Debug, PartialEq)]
 pub struct WireFrame {
-    pub is_last: bool,
+    pub is_final: bool,
     pub opcode: u8,
     pub payload: Vec<u8>,
 }
@@ -36,7 +36,7 @@ pub struct WireFrame {
 /// The head of the answer to a request to upgrade, and the socket.
 pub fn upgrade(address: SocketAddr, path: &str, headers: &str) -> (String, Socket) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.set_nodelay(true).unwrap();
     let head = format!(
         "GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: Upgrade\r\nupgrade: websocket\r\n\
@@ -44,13 +44,13 @@ pub fn upgrade(address: SocketAddr, path: &str, headers: &str) -> (String, Socke
     );
     stream.write_all(head.as_bytes()).unwrap();
     let mut reader = BufReader::new(stream);
-    let mut answer = vec![];
-    while !answer.ends_with(b"\r\n\r\n") {
+    let mut response = vec![];
+    while !response.ends_with(b"\r\n\r\n") {
         let mut byte = [0];
         reader.read_exact(&mut byte).unwrap();
-        answer.push(byte[0]);
+        response.push(byte[0]);
     }
-    (String::from_utf8(answer).unwrap(), Socket { reader })
+    (String::from_utf8(response).unwrap(), Socket { reader })
 }
 
 /// A frame as a client sends it.
@@ -68,7 +68,7 @@ pub fn masked(first_byte: u8, payload: &[u8]) -> Vec<u8> {
         }
     }
     frame.extend(MASK);
-    frame.extend(payload.iter().enumerate().map(|(at, byte)| byte ^ MASK[at % 4]));
+    frame.extend(payload.iter().enumerate().map(|(index, byte)| byte ^ MASK[index % 4]));
     frame
 }
 
@@ -79,11 +79,11 @@ impl Socket {
     }
 
     pub fn open_at(address: SocketAddr, path: &str) -> Self {
-        let (answer, socket) = upgrade(address, path, "");
-        assert!(answer.starts_with("HTTP/1.1 101 "), "{answer}");
+        let (response, socket) = upgrade(address, path, "");
+        assert!(response.starts_with("HTTP/1.1 101 "), "{response}");
         // The RFC's own example (§1.3).
         let accept = "sec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=";
-        assert!(answer.to_ascii_lowercase().contains(&accept.to_ascii_lowercase()), "{answer}");
+        assert!(response.to_ascii_lowercase().contains(&accept.to_ascii_lowercase()), "{response}");
         socket
     }
 
@@ -117,16 +117,16 @@ impl Socket {
         assert_eq!(head[0] & 0x70, 0, "no extension was negotiated");
         assert_eq!(head[1] & 0x80, 0, "a server does not mask");
         let length = match head[1] {
-            126 => u64::from(u16::from_be_bytes(self.exact()?)),
-            127 => u64::from_be_bytes(self.exact()?),
+            126 => u64::from(u16::from_be_bytes(self.read_array()?)),
+            127 => u64::from_be_bytes(self.read_array()?),
             short => u64::from(short),
         };
         let mut payload = vec![0; length as usize];
         self.reader.read_exact(&mut payload).ok()?;
-        Some(WireFrame { is_last: head[0] & 0x80 != 0, opcode: head[0] & 0x0F, payload })
+        Some(WireFrame { is_final: head[0] & 0x80 != 0, opcode: head[0] & 0x0F, payload })
     }
 
-    fn exact<const N: usize>(&mut self) -> Option<[u8; N]> {
+    fn read_array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let mut bytes = [0; N];
         self.reader.read_exact(&mut bytes).ok().map(|()| bytes)
     }
@@ -142,7 +142,7 @@ impl Socket {
                     assert_eq!(frame.opcode == TEXT, frames == 0, "fragments follow each other");
                     frames += 1;
                     text.extend(frame.payload);
-                    if frame.is_last {
+                    if frame.is_final {
                         let text = String::from_utf8(text).unwrap();
                         check_message(&text);
                         return (text, frames);
@@ -159,7 +159,7 @@ impl Socket {
     }
 
     /// The next message of this type; those before it are passed over.
-    pub fn next_of(&mut self, name: &str) -> Value {
+    pub fn next_of_type(&mut self, name: &str) -> Value {
         loop {
             let message = self.json();
             if message["type"] == name {
@@ -169,19 +169,19 @@ impl Socket {
     }
 
     /// Asks, and waits for the answer; messages before it are passed over.
-    pub fn ask(&mut self, message: &Value) -> Value {
+    pub fn request(&mut self, message: &Value) -> Value {
         self.send_json(message);
         loop {
-            let answer = self.json();
-            if answer["in_reply_to"] == message["type"] {
-                return answer;
+            let response = self.json();
+            if response["in_reply_to"] == message["type"] {
+                return response;
             }
         }
     }
 
     /// The code and the reason of the server's close frame, after which the connection ends; what comes
     /// before it is passed over.
-    pub fn closed(&mut self) -> (u16, String) {
+    pub fn await_close(&mut self) -> (u16, String) {
         loop {
             let frame = self.frame().expect("a close frame comes");
             if frame.opcode == CLOSE {

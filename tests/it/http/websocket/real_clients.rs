@@ -6,14 +6,14 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::{live_session, solve_request};
-use crate::http::browser::browse;
+use crate::http::browser::run_in_browser;
 use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 
 /// Runs websocat with this on its standard input; the messages that it prints.
-fn websocat(server: &TestServer, arguments: &[&str], path: &str, input: &str) -> Vec<Value> {
+fn websocat(server: &TestServer, args: &[&str], path: &str, input: &str) -> Vec<Value> {
     let mut child = Command::new("websocat")
-        .args(arguments)
+        .args(args)
         .arg(format!("ws://{}{path}", server.address))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -27,7 +27,7 @@ fn websocat(server: &TestServer, arguments: &[&str], path: &str, input: &str) ->
 }
 
 #[test]
-fn the_plans_command_shows_what_a_session_has_come_to() {
+fn websocat_subscribes_with_multiline_json() {
     let server = TestServer::start();
     let session = live_session(&server);
     let input = format!("{{\n\"type\": \"subscribe\",\n\"session_id\": \"{session}\"\n}}\n");
@@ -42,20 +42,21 @@ fn websocat_streams_a_solve() {
     let server = TestServer::start();
     let request = solve_request(&poisson(8, "cg", serde_json::json!({})), Value::Null);
     // It stays after its input has ended, until it has had what it was told to wait for.
-    let stay = ["--no-close", "--max-messages-rev", "5"];
-    let messages = websocat(&server, &stay, "/api/v1/solve-stream", &format!("{request}\n"));
+    let stay_open_args = ["--no-close", "--max-messages-rev", "5"];
+    let messages =
+        websocat(&server, &stay_open_args, "/api/v1/solve-stream", &format!("{request}\n"));
     let kinds: Vec<&str> = messages.iter().map(|frame| frame["type"].as_str().unwrap()).collect();
     assert_eq!(kinds[..2], ["subscribed", "session_opened"], "{kinds:?}");
     assert!(kinds.contains(&"iteration_update"), "{kinds:?}");
 }
 
 #[test]
-fn a_page_solves_changes_and_verifies_over_a_websocket() {
-    let seen = browse(&TestServer::start(), "websocket.mjs");
-    assert_eq!(seen["x"], serde_json::json!([2, 2, 2]), "{seen}");
-    assert_eq!(seen["version"], 1, "{seen}");
-    assert_eq!(seen["verified"], true, "{seen}");
-    assert_eq!(seen["close"]["code"], 1000, "{seen}");
-    assert_eq!(seen["close"]["wasClean"], true, "{seen}");
-    assert_eq!(seen["refused"]["code"], 1003, "{seen}");
+fn browser_solves_updates_and_verifies_over_websocket() {
+    let report = run_in_browser(&TestServer::start(), "websocket.mjs");
+    assert_eq!(report["x"], serde_json::json!([2, 2, 2]), "{report}");
+    assert_eq!(report["version"], 1, "{report}");
+    assert_eq!(report["verified"], true, "{report}");
+    assert_eq!(report["close"]["code"], 1000, "{report}");
+    assert_eq!(report["close"]["wasClean"], true, "{report}");
+    assert_eq!(report["refused"]["code"], 1003, "{report}");
 }

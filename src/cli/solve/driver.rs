@@ -1,0 +1,104 @@
+//! Steps an engine to its end or to the end of its time, and keeps the times apart. Says nothing to
+//! anybody: a watcher is told of every step.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use weir_solver::advanced::{MethodSwitch, Preparation, Progress, SolverExt, StepReport};
+use weir_solver::{Error, Solver};
+
+use crate::runtime::clock::Clock;
+use crate::runtime::stopwatch::{Stopwatch, WorkCost};
+
+/// How a solve on the command line ended.
+#[derive(Debug, Clone, PartialEq)]
+pub enum EndReason {
+    Converged,
+    Stopped(Error),
+    TimeBudget(Duration),
+    /// By Ctrl-C.
+    Interrupted,
+}
+
+/// What one run of an engine did.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RunOutcome {
+    pub end_reason: EndReason,
+    pub preparations: Vec<String>,
+    pub switches: Vec<MethodSwitch>,
+    /// Time in preconditioners and factorisations.
+    pub setup: Duration,
+    pub iterate: Duration,
+}
+
+/// Sees a solve as it runs.
+pub trait Observer {
+    fn on_setup(&mut self, preparation: &Preparation);
+    /// Called after every iteration, so it must be cheap.
+    fn on_iteration(&mut self, progress: Progress);
+    fn on_switch(&mut self, switch: &MethodSwitch);
+}
+
+/// What ends a solve before its time. Both are looked at between steps, so one long set-up can outlast them.
+#[derive(Debug, Clone, Default)]
+pub struct Limits {
+    pub time: Option<Duration>,
+    pub interrupted: Arc<AtomicBool>,
+}
+
+/// Steps until the engine has finished or is to stop.
+pub fn drive(
+    solver: &mut Solver,
+    limits: &Limits,
+    clock: &Clock,
+    observer: &mut dyn Observer,
+) -> RunOutcome {
+    let mut stopwatch = Stopwatch::start(clock, WorkCost::Measured);
+    let mut outcome = RunOutcome {
+        end_reason: EndReason::Converged,
+        preparations: vec![],
+        switches: vec![],
+        setup: Duration::ZERO,
+        iterate: Duration::ZERO,
+    };
+    outcome.end_reason = loop {
+        match solver.advance(&mut stopwatch) {
+            StepReport::Prepared { preparation, elapsed } => {
+                outcome.setup += elapsed;
+                observer.on_setup(&preparation);
+                outcome.preparations.push(preparation.description);
+            }
+            StepReport::Iterated { progress, elapsed } => {
+                outcome.iterate += elapsed;
+                observer.on_iteration(progress);
+            }
+            StepReport::Switched { switch, elapsed } => {
+                outcome.iterate += elapsed;
+                observer.on_switch(&switch);
+                outcome.switches.push(switch);
+            }
+            StepReport::Finished { elapsed, .. } => {
+                outcome.iterate += elapsed;
+                break solver.error().map_or(EndReason::Converged, EndReason::Stopped);
+            }
+            other => unreachable!("a solver in `Mode::Once` does not report {other:?}"),
+        }
+        let early_stop = match limits.time.filter(|budget| stopwatch.elapsed() >= *budget) {
+            Some(budget) => Some(EndReason::TimeBudget(budget)),
+            None => limits.interrupted.load(Ordering::Relaxed).then_some(EndReason::Interrupted),
+        };
+        if let Some(end_reason) = early_stop {
+            break resolve_early_stop(solver, end_reason);
+        }
+    };
+    outcome
+}
+
+/// The last step may have been the one that converged.
+fn resolve_early_stop(solver: &mut Solver, end_reason: EndReason) -> EndReason {
+    match solver.residual_norm() <= solver.residual_threshold() {
+        true => EndReason::Converged,
+        false => end_reason,
+    }
+}

@@ -1,0 +1,43 @@
+//! An RGB image that is filled with rectangles and encoded as PNG.
+
+/// Red, green, blue.
+pub type Color = [u8; 3];
+
+pub struct Canvas {
+    width: usize,
+    height: usize,
+    pixels: Vec<Color>,
+}
+
+impl Canvas {
+    pub fn new(width: usize, height: usize, color: Color) -> Self {
+        Self { width, height, pixels: vec![color; width * height] }
+    }
+
+    /// Fills what of the rectangle lies on the canvas.
+    pub fn fill(&mut self, x: usize, y: usize, width: usize, height: usize, color: Color) {
+        let right = (x + width).min(self.width);
+        for row in y..(y + height).min(self.height) {
+            if x < right {
+                self.pixels[row * self.width + x..row * self.width + right].fill(color);
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub fn count(&self, color: Color) -> usize {
+        self.pixels.iter().filter(|pixel| **pixel == color).count()
+    }
+
+    /// 8-bit RGB.
+    pub fn to_png(&self) -> Vec<u8> {
+        let mut bytes = vec![];
+        let mut encoder = png::Encoder::new(&mut bytes, self.width as u32, self.height as u32);
+        encoder.set_color(png::ColorType::Rgb);
+        encoder.set_depth(png::BitDepth::Eight);
+        let mut writer = encoder.write_header().expect("a vector takes all bytes");
+        writer.write_image_data(self.pixels.as_flattened()).expect("the canvas has its full size");
+        writer.finish().expect("a vector takes all bytes");
+        bytes
+    }
+}

@@ -1,0 +1,91 @@
+//! Symmetric and skew-symmetric matrices, of which a file holds one triangle. Some hold both, or the
+//! upper one: what stands above the diagonal is kept apart and compared at the end.
+
+use super::lines::Line;
+use super::{MatrixMarketError, Symmetry, Triplets};
+
+impl Symmetry {
+    /// The value across the diagonal.
+    fn reflect(self, value: f64) -> f64 {
+        match self {
+            Self::General | Self::Symmetric => value,
+            Self::Skew => -value,
+        }
+    }
+}
+
+impl Triplets {
+    /// Takes the entry that `line` holds, and its mirror image.
+    ///
+    /// # Errors
+    /// A skew-symmetric matrix has something on its diagonal.
+    #[inline]
+    pub(super) fn add_entry(
+        &mut self,
+        symmetry: Symmetry,
+        (row, col, value): (u32, u32, f64),
+        line: &Line<'_>,
+    ) -> Result<(), MatrixMarketError> {
+        if symmetry == Symmetry::General {
+            self.push(row, col, value);
+        } else if row < col {
+            self.above.push((row, col, value));
+        } else if symmetry == Symmetry::Skew && row == col && value != 0.0 {
+            let expected = "0 on the diagonal of a skew-symmetric matrix";
+            return Err(line.syntax_error(expected.to_owned()));
+        } else {
+            self.push_mirrored(symmetry, row, col, value);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn push_mirrored(&mut self, symmetry: Symmetry, row: u32, col: u32, value: f64) {
+        self.push(row, col, value);
+        if row != col {
+            self.push(col, row, symmetry.reflect(value));
+        }
+    }
+
+    /// Joins what was kept apart: each pair across the diagonal counts once, whichever of the two is
+    /// stored. Takes O(n log n) time, and none where nothing stood above the diagonal.
+    ///
+    /// # Errors
+    /// Both are stored and differ.
+    pub(super) fn merge_triangles(self, symmetry: Symmetry) -> Result<Self, MatrixMarketError> {
+        if self.above.is_empty() {
+            return Ok(self);
+        }
+        let Self { rows, cols, values, above } = self;
+        let below = rows.into_iter().zip(cols).zip(values).filter(|((row, col), _)| row >= col);
+        let below = below.map(|((row, col), value)| (row, col, false, value));
+        let above =
+            above.into_iter().map(|(row, col, value)| (col, row, true, symmetry.reflect(value)));
+        let mut stored: Vec<(u32, u32, bool, f64)> = below.chain(above).collect();
+        stored.sort_by_key(|&(row, col, is_above, _)| (row, col, is_above));
+        let mut merge_triangles = Self::default();
+        for pair in stored.chunk_by(|one, next| (one.0, one.1) == (next.0, next.1)) {
+            let (row, col, ..) = pair[0];
+            let (below, above) =
+                pair.split_at(pair.partition_point(|&(_, _, is_above, _)| !is_above));
+            let sum =
+                |side: &[(u32, u32, bool, f64)]| side.iter().map(|entry| entry.3).sum::<f64>();
+            if !below.is_empty() && !above.is_empty() && sum(below) != sum(above) {
+                return Err(MatrixMarketError::AsymmetricEntries {
+                    row: row as usize + 1,
+                    col: col as usize + 1,
+                    below: sum(below),
+                    above: symmetry.reflect(sum(above)),
+                    declared: if symmetry == Symmetry::Skew {
+                        "skew-symmetric"
+                    } else {
+                        "symmetric"
+                    },
+                });
+            }
+            let chosen = if below.is_empty() { above } else { below };
+            merge_triangles.push_mirrored(symmetry, row, col, sum(chosen));
+        }
+        Ok(merge_triangles)
+    }
+}

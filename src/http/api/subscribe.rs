@@ -1,0 +1,178 @@
+//! The frame stream of an existing session.
+
+use std::time::Duration;
+
+use actix_web::http::Method;
+use actix_web::web::Path;
+use actix_web::{HttpRequest, HttpResponse};
+use serde_json::json;
+
+use crate::http::access::{Access, AccessRule};
+use crate::http::api::stream_body::{FrameSubscription, stream_response};
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::{Operation, Tag};
+use crate::http::request::negotiation::stream_format;
+use crate::http::request::params::{at_least_param, parse_session_id, query_pairs};
+use crate::ids::{FrameSequence, SessionId};
+use crate::policy::access::Permission;
+use crate::protocol::frame::{EndReason, Frame};
+use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::options::RequestOptions;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::Options;
+use crate::protocol::sse::{self, FrameEvent};
+use crate::protocol::status::SessionState;
+use crate::protocol::stream_format::StreamFormat;
+use crate::stream::frame_channel::ClientSocket;
+
+/// The options that each subscriber chooses for itself.
+const SUBSCRIBER_OPTIONS: [&str; 2] = ["include_solution", "flush_interval_ms"];
+
+pub const SUBSCRIBE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions/{id}/stream",
+    access: AccessRule::requires(Permission::Read),
+    handler: |route| route.to(subscribe),
+    operation: |operation| {
+        use ProblemKind::*;
+        let sequence = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
+        let last_event_id = json!({
+            "in": "header", "name": "Last-Event-ID", "schema": { "type": "string" },
+            "description": "The ID of the last event received. Browsers send it automatically.",
+        });
+        describe_frames(operation)
+            .named("subscribe", Tag::Sessions, "Subscribe to a session")
+            .description(
+                "The events so far, then all new frames. With `Last-Event-ID` or `from_sequence`, only \
+                 the missed frames, or a `snapshot` and a `gap` if they are no longer available.",
+            )
+            .reads_your_writes()
+            .query("from_sequence", "The first frame to send.", sequence)
+            .query_fields::<Options>(|name| SUBSCRIBER_OPTIONS.contains(&name))
+            .parameter(last_event_id)
+            .response(204, "The session has ended, and no frame was missed")
+            .problems(&[InvalidQuery, UnknownSession, NotAcceptable, TooManyStreams])
+            .problems(&[TooManySessions, InsufficientMemory, SolutionNotReady])
+    },
+};
+
+/// Adds the response that is a stream of frames.
+pub fn describe_frames(operation: Operation<'_>) -> Operation<'_> {
+    operation
+        .response(200, "Frames, each as soon as it is available")
+        .typed_content::<Frame>(200, "application/x-ndjson")
+        .typed_content::<FrameEvent>(200, "text/event-stream")
+        .header(200, "weir-session-id", "The session of the stream.", json!({ "type": "string" }))
+}
+
+/// Responds with 204 if no frame was missed and none will follow, which stops a browser's `EventSource`.
+async fn subscribe(
+    request: HttpRequest,
+    path: Path<String>,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    let (format, session) = (stream_format(&request)?, parse_session_id(&path)?);
+    let is_sse_reconnect =
+        format == StreamFormat::Sse && last_event_id(&request, session).is_some();
+    match open_stream(request, session, format, access).await {
+        Err(problem)
+            if is_sse_reconnect
+                && problem.0.retry_after.is_some()
+                && matches!(
+                    problem.0.kind,
+                    ProblemKind::Draining
+                        | ProblemKind::OwnerUnreachable
+                        | ProblemKind::LeaseExpired
+                        | ProblemKind::InsufficientMemory
+                        | ProblemKind::TooManySessions
+                ) =>
+        {
+            Ok(empty_event_stream())
+        }
+        result => result,
+    }
+}
+
+/// A browser reconnects after an empty stream, but never after a status other than 200.
+fn empty_event_stream() -> HttpResponse {
+    HttpResponse::Ok()
+        .content_type("text/event-stream")
+        .insert_header(("cache-control", "no-store"))
+        .body(sse::STREAM_START)
+}
+
+async fn open_stream(
+    request: HttpRequest,
+    session: SessionId,
+    format: StreamFormat,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    let options = parse_options(&request)?;
+    let access = access.at_least(at_least_param(&request)?);
+    // A browser reconnects with its original URL, so the header takes precedence.
+    let from = last_event_id(&request, session).map(FrameSequence::next).or(options.from);
+    if let Some(from) = from {
+        access.authorize()?;
+        let status = access.node.status(session).await?;
+        if status.state == SessionState::Ended && from > status.sequence {
+            let is_draining = status.end_reason == Some(EndReason::Draining);
+            return Ok(match is_draining && format == StreamFormat::Sse {
+                true => empty_event_stream(),
+                false => {
+                    let mut no_content = HttpResponse::NoContent();
+                    no_content.insert_header(("cache-control", "no-store")).finish()
+                }
+            });
+        }
+    }
+    let (socket, permit) = (ClientSocket::default(), access.acquire_stream_permit()?);
+    access.authorize()?;
+    let frames = access.node.subscribe(session, options.include_solution, from, &socket).await?;
+    let flush_interval = options.flush_interval;
+    let subscription = FrameSubscription { session, frames, format, flush_interval, permit };
+    Ok(stream_response(&request, subscription, &access))
+}
+
+struct SubscribeOptions {
+    from: Option<FrameSequence>,
+    include_solution: bool,
+    flush_interval: Option<Duration>,
+}
+
+/// Parses the subscriber's own options. All others were set when the session was opened.
+fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem> {
+    let mut pairs = query_pairs(request);
+    let mut errors = FieldErrors::default();
+    let mut from = None;
+    pairs.retain(|(name, _)| name != "at_least");
+    for (name, value) in pairs.extract_if(.., |(name, _)| name == "from_sequence") {
+        from = value.parse().ok().map(FrameSequence);
+        if from.is_none() {
+            errors.push(FieldError::invalid_parameter(&name, "the number of a frame", &value));
+        }
+    }
+    for (name, _) in &pairs {
+        if !SUBSCRIBER_OPTIONS.contains(&name.as_str()) {
+            errors.push(FieldError::unknown_parameter(
+                name,
+                "`from_sequence`, `at_least`, `include_solution` or `flush_interval_ms`",
+            ));
+        }
+    }
+    if !errors.is_empty() {
+        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
+    }
+    let stream =
+        RequestOptions::from_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?.stream;
+    Ok(SubscribeOptions {
+        from,
+        include_solution: stream.include_solution,
+        flush_interval: stream.flush_interval,
+    })
+}
+
+/// Returns the last frame of this session that the client has received.
+fn last_event_id(request: &HttpRequest, session: SessionId) -> Option<FrameSequence> {
+    sse::parse_last_event_id(request.headers().get("last-event-id")?.to_str().ok()?, session)
+}

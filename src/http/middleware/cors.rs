@@ -1,0 +1,127 @@
+//! Which web pages may use this server. A page is always asked for by a browser that says where the
+//! page came from; programs say nothing and are not concerned.
+//!
+//! Pages served from this machine (`localhost`, `127.0.0.0/8`, `[::1]`, any port) may do everything;
+//! others only what the operator allows by name. Answering everybody, as the plan's CORS setting does,
+//! would let any page in a browser on this machine start, read and end sessions, because there is no
+//! access control yet. Which names are this server's own is decided by `hosts`.
+
+use actix_cors::Cors;
+use actix_web::body::{EitherBody, MessageBody};
+use actix_web::dev::{RequestHead, ServiceRequest, ServiceResponse};
+use actix_web::http::Method;
+use actix_web::http::header::{HOST, HeaderValue, ORIGIN, UPGRADE};
+use actix_web::http::uri::Authority;
+use actix_web::middleware::Next;
+use actix_web::web::Data;
+use actix_web::{Error, ResponseError};
+
+use crate::http::error::HttpProblem;
+use crate::protocol::problem::{Problem, ProblemKind};
+
+/// The origins whose pages may use this server, beside those of this machine.
+#[derive(Debug, Clone, Default)]
+pub struct AllowedOrigins {
+    /// As browsers write them, such as `https://example.org`; `*` allows all.
+    pub allowlist: Vec<String>,
+}
+
+impl AllowedOrigins {
+    /// `requested` is the authority that the request was sent to.
+    fn allows(&self, origin: &HeaderValue, authority: Option<&str>) -> bool {
+        let Ok(origin) = origin.to_str() else { return false };
+        // Pages that this server itself sent may use it. The name was found to be its own before.
+        let is_same_origin = origin
+            .split_once("://")
+            .is_some_and(|(_, is_same_origin)| authority == Some(is_same_origin));
+        is_same_origin
+            || is_loopback(origin)
+            || self.allowlist.iter().any(|name| name == "*" || name == origin)
+    }
+}
+
+/// The authority that a request was sent to: HTTP/2 has it in `:authority`, HTTP/1.1 in `Host`.
+fn request_authority(head: &RequestHead) -> Option<&str> {
+    let authority = head.uri.authority().map(Authority::as_str);
+    authority.or_else(|| head.headers().get(HOST)?.to_str().ok())
+}
+
+/// Whether an origin is a page of this machine.
+fn is_loopback(origin: &str) -> bool {
+    // An origin names no user, path or anything else, so whatever has more is none.
+    let Some((_, authority)) = origin.split_once("://") else { return false };
+    let port_start = authority.rfind(':').filter(|index| !authority[*index..].contains(']'));
+    let (host, port) = authority.split_at(port_start.unwrap_or(authority.len()));
+    if !port.is_empty() && port[1..].parse::<u16>().is_err() {
+        return false;
+    }
+    let host = match host.strip_prefix('[') {
+        Some(rest) => rest.strip_suffix(']').unwrap_or_default(),
+        None => host,
+    };
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// Answers browsers that ask what a page may do.
+pub fn cors(origins: &AllowedOrigins) -> Cors {
+    let origins = origins.clone();
+    Cors::default()
+        .allowed_origin_fn(move |origin, head| origins.allows(origin, request_authority(head)))
+        .allowed_methods(["GET", "HEAD", "POST", "DELETE"])
+        .allow_any_header()
+        .expose_any_header()
+        .supports_credentials()
+        .max_age(3_600)
+}
+
+/// Refuses changes that a page of a foreign origin asks for: a browser sends forms, and opens WebSockets,
+/// without asking first, so the headers of [`cors`] alone do not stop them.
+pub async fn reject_cross_origin_writes<B: MessageBody + 'static>(
+    request: ServiceRequest,
+    next: Next<B>,
+) -> Result<ServiceResponse<EitherBody<B>>, Error> {
+    let is_read_only = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method())
+        && !request.headers().contains_key(UPGRADE);
+    let is_foreign = request.headers().get(ORIGIN).is_some_and(|origin| {
+        let allowed = request.app_data::<Data<AllowedOrigins>>();
+        allowed.is_none_or(|origins| !origins.allows(origin, request_authority(request.head())))
+    });
+    if !is_read_only && is_foreign {
+        let problem = HttpProblem::from(
+            Problem::new(
+                ProblemKind::OriginNotAllowed,
+                "the request comes from a page of another site",
+            )
+            .with_hint("start the server with `--cors-origin` naming that site"),
+        );
+        return Ok(request.into_response(problem.error_response()).map_into_right_body());
+    }
+    Ok(next.call(request).await?.map_into_left_body())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_and_listed_origins_are_allowed() {
+        let origins = AllowedOrigins { allowlist: vec!["https://example.org".into()] };
+        let check = |origin: &'static str, expected: bool| {
+            let allowed = origins.allows(&HeaderValue::from_static(origin), Some("weir.example"));
+            assert_eq!(allowed, expected, "{origin}");
+        };
+        check("http://localhost:5173", true);
+        check("http://127.0.0.1:3000", true);
+        check("http://[::1]:3000", true);
+        check("https://example.org", true);
+        check("https://weir.example", true);
+        check("https://example.org.evil.example", false);
+        check("http://localhost.evil.example", false);
+        check("http://evil.example:3000", false);
+        check("http://localhost:x@evil.example", false);
+        check("http://localhost:1@evil.example:1", false);
+        check("http://[::1]@evil.example", false);
+        check("null", false);
+    }
+}

@@ -1,0 +1,284 @@
+//! From a request's body to a session that only needs to be opened. Reading happens on the HTTP
+//! threads; decoding, assembling and analysing on threads that serve nobody, few at a time and no more
+//! than the memory set aside for that holds.
+
+mod entries;
+
+pub use entries::EntriesJob;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::HttpRequest;
+use actix_web::web::{self, Payload};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::http::request::body::{self, BodyEncoding, BodyKind, BodyLimits, BodyMeter};
+use crate::http::request::form::{Form, inflate_if_gzip};
+use crate::http::request::raw::RawRequest;
+use crate::protocol::options::RequestOptions;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::session::prepared::PreparedSession;
+
+/// A body of at most this many bytes is decoded by the thread that read it: that takes less time than to
+/// hand it over and back.
+pub const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
+
+/// Takes requests in, some at a time.
+#[derive(Debug, Clone)]
+pub struct RequestDecoder {
+    limits: BodyLimits,
+    decode_slots: Arc<Semaphore>,
+    queue_slots: Arc<Semaphore>,
+    entries_queue_slots: Arc<Semaphore>,
+    entries_compute_slots: Arc<Semaphore>,
+    memory: DecodeBudget,
+}
+
+/// Memory for what bodies become, beside the bodies themselves. Those who need it wait for it with
+/// nothing of it in hand, so that they cannot wait for each other.
+#[derive(Debug, Clone)]
+struct DecodeBudget {
+    available_kib: Arc<Semaphore>,
+    max_kib: u32,
+}
+
+impl DecodeBudget {
+    fn new(max_bytes: usize) -> Self {
+        let max_kib = u32::try_from(max_bytes.div_ceil(1_024)).unwrap_or(u32::MAX);
+        Self { available_kib: Arc::new(Semaphore::new(max_kib as usize)), max_kib }
+    }
+
+    /// Waits until `bytes` are free; for all there is where that is less.
+    async fn reserve(&self, bytes: u64) -> OwnedSemaphorePermit {
+        let kib = u32::try_from(bytes.div_ceil(1_024)).unwrap_or(u32::MAX);
+        let reserved = Arc::clone(&self.available_kib).acquire_many_owned(kib.min(self.max_kib));
+        reserved.await.expect("this semaphore is never closed")
+    }
+}
+
+impl RequestDecoder {
+    /// At most `max_concurrent` bodies are decoded at once, into at most `max_decoded_bytes`, and
+    /// `max_queued` wait for that.
+    pub fn new(
+        limits: BodyLimits,
+        max_concurrent: usize,
+        max_decoded_bytes: usize,
+        max_queued: usize,
+    ) -> Self {
+        Self {
+            limits,
+            memory: DecodeBudget::new(max_decoded_bytes),
+            decode_slots: Arc::new(Semaphore::new(max_concurrent)),
+            queue_slots: Arc::new(Semaphore::new(max_concurrent + max_queued)),
+            entries_queue_slots: Arc::new(Semaphore::new(entries::MAX_PENDING_REQUESTS)),
+            // One at least; the others of the threads stay for those who open sessions.
+            entries_compute_slots: Arc::new(Semaphore::new(max_concurrent.div_ceil(2))),
+        }
+    }
+
+    /// Reads and prepares the session that a request asks for; `pairs` are the options in its address.
+    ///
+    /// # Errors
+    /// The problem that answers the request.
+    pub async fn read_session(
+        &self,
+        request: &HttpRequest,
+        payload: Payload,
+        pairs: &[(String, String)],
+    ) -> Result<PreparedSession, Problem> {
+        let (kind, encoding) = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
+        let pairs = pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let options = RequestOptions::from_query(pairs)?;
+        let mut meter = BodyMeter::new(request, &self.limits)?;
+        let max_bytes = self.limits.max_bytes;
+        match kind {
+            // Lines are no way to describe a system, so they were refused above.
+            BodyKind::Json | BodyKind::Ndjson => {
+                let bytes = body::read_to_end(request, payload, &mut meter).await?;
+                self.decode_session(meter, move || {
+                    Ok(RawRequest::Json(decompress(bytes, encoding, max_bytes)?, options))
+                })
+                .await
+            }
+            BodyKind::MatrixMarket | BodyKind::Numpy => {
+                let bytes = body::read_to_end(request, payload, &mut meter).await?;
+                self.decode_session(meter, move || {
+                    let matrix =
+                        inflate_if_gzip(decompress(bytes, encoding, max_bytes)?, max_bytes)?;
+                    Ok(RawRequest::Files { matrix, vector: None, options })
+                })
+                .await
+            }
+            BodyKind::Form => {
+                let form = Form::read(request, payload, &mut meter, &self.limits).await?;
+                self.decode_session(meter, move || form.into_raw_request(options, max_bytes)).await
+            }
+        }
+    }
+
+    /// Reads a whole body and decodes it: a small one where it is, others in their turn on threads that serve
+    /// nobody, when there is room for what `estimate_bytes` says that it becomes.
+    ///
+    /// # Errors
+    /// The problem that answers the request.
+    pub async fn read_and_decode<T: Send + 'static>(
+        &self,
+        request: &HttpRequest,
+        payload: Payload,
+        encoding: BodyEncoding,
+        estimate_bytes: impl FnOnce(&[u8]) -> u64,
+        decode: impl FnOnce(&[u8]) -> Result<T, Problem> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let mut meter = BodyMeter::new(request, &self.limits)?;
+        let bytes = body::read_to_end(request, payload, &mut meter).await?;
+        if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
+            return decode(&bytes);
+        }
+        let slot = self.slot().await?;
+        let max_bytes = self.limits.max_bytes;
+        let (bytes, guards) =
+            run_blocking(move || Ok((decompress(bytes, encoding, max_bytes)?, (slot, meter))))
+                .await?;
+        let memory = self.memory.reserve(estimate_bytes(&bytes)).await;
+        run_blocking(move || {
+            let _guards = (guards, memory);
+            decode(&bytes)
+        })
+        .await
+    }
+
+    /// Decodes a piece of a stream that is too large to be decoded where it is.
+    ///
+    /// # Errors
+    /// 503 where too many wait for that.
+    pub async fn decode_in_background<T: Send + 'static>(
+        &self,
+        decode: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        let slot = self.slot().await?;
+        run_blocking(move || {
+            let _guards = slot;
+            Ok(decode())
+        })
+        .await
+    }
+
+    /// Prepares the session that a JSON text asks for, which holds `room`.
+    ///
+    /// # Errors
+    /// The problem that answers the request.
+    pub async fn prepare_from_json(
+        &self,
+        text: String,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<PreparedSession, Problem> {
+        let options = RequestOptions::default();
+        self.decode_session(permit, move || Ok(RawRequest::Json(text.into_bytes(), options))).await
+    }
+
+    /// Most bytes of one body or message.
+    pub fn max_bytes(&self) -> usize {
+        self.limits.max_bytes
+    }
+
+    /// Meters a part of a stream until it is whole.
+    pub fn new_meter(&self) -> BodyMeter {
+        BodyMeter::for_message(&self.limits)
+    }
+
+    /// Waits for a turn to decode.
+    async fn slot(&self) -> Result<(OwnedSemaphorePermit, OwnedSemaphorePermit), Problem> {
+        let queue_permit = Arc::clone(&self.queue_slots).try_acquire_owned().map_err(|_| {
+            Problem::new(ProblemKind::Busy, "too many bodies wait to be decoded")
+                .with_retry_after(Duration::from_secs(1))
+        })?;
+        let slot = Arc::clone(&self.decode_slots).acquire_owned().await;
+        Ok((queue_permit, slot.expect("this semaphore is never closed")))
+    }
+
+    /// Runs `unpack` and what follows on threads of their own kind; has hold of `holding`, the body's share
+    /// of the memory, until that is done.
+    async fn decode_session<H: Send + 'static>(
+        &self,
+        guard: H,
+        unpack: impl FnOnce() -> Result<RawRequest, Problem> + Send + 'static,
+    ) -> Result<PreparedSession, Problem> {
+        let prepare = |raw: RawRequest| raw.decode()?.assemble()?.try_into();
+        Ok(self.decode_with(guard, unpack, RawRequest::max_decoded_bytes, prepare).await?.0)
+    }
+
+    /// As [`decode`](Self::decode), for whatever a body is to become; with the share of the memory that
+    /// it takes, for as long as it is kept.
+    async fn decode_with<H: Send + 'static, U: Send + 'static, T: Send + 'static>(
+        &self,
+        guard: H,
+        unpack: impl FnOnce() -> Result<U, Problem> + Send + 'static,
+        estimate_bytes: impl FnOnce(&U) -> u64 + Send + 'static,
+        prepare: impl FnOnce(U) -> Result<T, Problem> + Send + 'static,
+    ) -> Result<(T, MemoryReservation), Problem> {
+        let guards = (self.slot().await?, guard);
+        // A job holds what it uses itself: a client that leaves does not free the thread at work.
+        let (raw, bytes, guards) = run_blocking(move || {
+            let raw = unpack()?;
+            let bytes = estimate_bytes(&raw);
+            Ok((raw, bytes, guards))
+        })
+        .await?;
+        let memory = self.memory.reserve(bytes).await;
+        run_blocking(move || {
+            let _guards = guards;
+            Ok((prepare(raw)?, MemoryReservation::new(bytes, memory)))
+        })
+        .await
+    }
+}
+
+/// A share of the memory for what bodies become.
+#[derive(Debug)]
+struct MemoryReservation {
+    bytes: u64,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl MemoryReservation {
+    /// Of `bytes` that were wanted; there may have been fewer.
+    fn new(bytes: u64, permit: OwnedSemaphorePermit) -> Self {
+        Self { bytes: bytes.min(1_024 * permit.num_permits() as u64), _permit: permit }
+    }
+}
+
+async fn run_blocking<T: Send + 'static>(
+    job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    web::block(job)
+        .await
+        .map_err(|_| Problem::new(ProblemKind::Internal, "decoding the body failed unexpectedly"))?
+}
+
+fn decompress(body: Vec<u8>, encoding: BodyEncoding, max_bytes: usize) -> Result<Vec<u8>, Problem> {
+    match encoding {
+        BodyEncoding::Plain => Ok(body),
+        BodyEncoding::Gzip => body::inflate(&body, max_bytes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn budget_serializes_large_bodies_and_admits_small_ones() {
+        let memory = DecodeBudget::new(1 << 20);
+        let large = memory.reserve(900 << 10).now_or_never().expect("there is room");
+        let small = memory.reserve(100 << 10).now_or_never().expect("there is room for it, too");
+        assert!(memory.reserve(900 << 10).now_or_never().is_none());
+        drop((large, small));
+        let too_large = memory.reserve(u64::MAX).now_or_never().expect("it gets all there is");
+        assert!(memory.reserve(1).now_or_never().is_none());
+        drop(too_large);
+        assert!(memory.reserve(1).now_or_never().is_some());
+    }
+}

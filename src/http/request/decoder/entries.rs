@@ -1,0 +1,160 @@
+//! The intake of requests for entries: those about a system of their own are answered where they are
+//! decoded, few at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::HttpRequest;
+use actix_web::web::Payload;
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{MAX_INLINE_DECODE_BYTES, MemoryReservation, RequestDecoder, decompress, run_blocking};
+use crate::http::request::body::{self, BodyEncoding, BodyKind, BodyMeter};
+use crate::http::request::form::{Form, InflatedForm};
+use crate::http::request::raw::{estimate_file_bytes, estimate_json_bytes};
+use crate::protocol::entries::{
+    EntriesRequest, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
+};
+use crate::protocol::problem::{Problem, ProblemKind};
+
+/// Requests for entries under way, most of them waiting: their systems are held meanwhile.
+pub(super) const MAX_PENDING_REQUESTS: usize = 16;
+
+/// What entries are asked of.
+pub enum EntriesJob {
+    /// Answered by the session, at once.
+    Session(SessionEntriesRequest),
+    System(SystemEntriesJob),
+}
+
+/// A system of its own, with its share of the memory and its place among those who ask.
+pub struct SystemEntriesJob {
+    prepared: PreparedEntries,
+    reservation: MemoryReservation,
+    queue_permit: OwnedSemaphorePermit,
+}
+
+impl RequestDecoder {
+    /// Reads a request for entries, as JSON or as a form.
+    ///
+    /// # Errors
+    /// The problem that answers the request.
+    pub async fn read_entries(
+        &self,
+        request: &HttpRequest,
+        payload: Payload,
+    ) -> Result<EntriesJob, Problem> {
+        let (kind, encoding) = body::content_format(request, &[BodyKind::Json, BodyKind::Form])?;
+        let queue_permit =
+            Arc::clone(&self.entries_queue_slots).try_acquire_owned().map_err(|_| {
+                Problem::new(ProblemKind::Busy, "too many requests for entries are under way")
+                    .with_retry_after(Duration::from_secs(1))
+            })?;
+        let mut meter = BodyMeter::new(request, &self.limits)?;
+        let max_bytes = self.limits.max_bytes;
+        let (prepared, reservation) = match kind {
+            // The others were refused above.
+            BodyKind::Json | BodyKind::Ndjson | BodyKind::MatrixMarket | BodyKind::Numpy => {
+                let bytes = body::read_to_end(request, payload, &mut meter).await?;
+                if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
+                    return self.decode_entries_inline(&bytes, queue_permit).await;
+                }
+                let unpack = move || decompress(bytes, encoding, max_bytes);
+                let estimate_bytes =
+                    |text: &Vec<u8>| estimate_entries_bytes(estimate_json_bytes(text));
+                let prepare = |text: Vec<u8>| prepare_request(EntriesRequest::from_json(&text)?);
+                match self.decode_with(meter, unpack, estimate_bytes, prepare).await? {
+                    (PreparedRequest::System(prepared), reservation) => (*prepared, reservation),
+                    (PreparedRequest::Session(query), _) => {
+                        return Ok(EntriesJob::Session(query));
+                    }
+                }
+            }
+            BodyKind::Form => {
+                let form = Form::read(request, payload, &mut meter, &self.limits).await?;
+                let estimate_bytes = |inflated_form: &InflatedForm| {
+                    estimate_entries_bytes(estimate_file_bytes(
+                        &inflated_form.matrix,
+                        inflated_form.vector.as_deref(),
+                    ))
+                };
+                let prepare = |InflatedForm { matrix, vector, options }: InflatedForm| {
+                    SystemEntriesRequest::from_files(
+                        &matrix,
+                        vector.as_deref(),
+                        options.as_deref(),
+                    )?
+                    .prepare()
+                };
+                let unpack = move || form.inflate(max_bytes);
+                self.decode_with(meter, unpack, estimate_bytes, prepare).await?
+            }
+        };
+        Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
+    }
+
+    /// A small body takes less time to decode than to hand over.
+    async fn decode_entries_inline(
+        &self,
+        text: &[u8],
+        queue_permit: OwnedSemaphorePermit,
+    ) -> Result<EntriesJob, Problem> {
+        let request = match EntriesRequest::from_json(text)? {
+            EntriesRequest::Session(query) => return Ok(EntriesJob::Session(query)),
+            EntriesRequest::System(request) => request,
+        };
+        let bytes = estimate_entries_bytes(estimate_json_bytes(text));
+        let reservation = MemoryReservation::new(bytes, self.memory.reserve(bytes).await);
+        let prepared = request.prepare()?;
+        Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
+    }
+
+    /// Answers on a thread that serves nobody, few at a time. `answer` is given what its methods may hold
+    /// beside copies of the system, in bytes.
+    ///
+    /// # Errors
+    /// The problem that answers the request.
+    pub async fn run_entries_job(
+        &self,
+        job: SystemEntriesJob,
+        compute: impl FnOnce(PreparedEntries, u64) -> Result<Vec<u8>, Problem> + Send + 'static,
+    ) -> Result<Vec<u8>, Problem> {
+        let SystemEntriesJob { prepared, reservation, queue_permit } = job;
+        let slot = Arc::clone(&self.entries_compute_slots).acquire_owned().await;
+        let slot = slot.expect("this semaphore is never closed");
+        run_blocking(move || {
+            let _permits = (slot, queue_permit);
+            let method_budget_bytes = method_budget_bytes(reservation.bytes);
+            let result = compute(prepared, method_budget_bytes);
+            drop(reservation);
+            result
+        })
+        .await
+    }
+}
+
+enum PreparedRequest {
+    System(Box<PreparedEntries>),
+    Session(SessionEntriesRequest),
+}
+
+fn prepare_request(request: EntriesRequest) -> Result<PreparedRequest, Problem> {
+    Ok(match request {
+        EntriesRequest::Session(query) => PreparedRequest::Session(query),
+        EntriesRequest::System(request) => PreparedRequest::System(Box::new(request.prepare()?)),
+    })
+}
+
+/// A system of this size, the copies of it that are made to answer for its entries, and its methods.
+fn estimate_entries_bytes(decoded_bytes: u64) -> u64 {
+    12 * decoded_bytes + MIN_METHOD_BUDGET_BYTES
+}
+
+/// What of that is for methods.
+fn method_budget_bytes(reserved_bytes: u64) -> u64 {
+    MIN_METHOD_BUDGET_BYTES + reserved_bytes.saturating_sub(MIN_METHOD_BUDGET_BYTES) / 12 * 8
+}
+
+/// Factors of small systems are larger than these are.
+const MIN_METHOD_BUDGET_BYTES: u64 = 4 << 20;

@@ -1,0 +1,670 @@
+//! The reading side of a WebSocket: takes a client's messages one after the other, has them done, and sees
+//! that they are answered. While a request is being done nothing more is read than the socket's buffers
+//! hold, which the sender feels; solves and checks are done beside each other, a few at a time.
+//!
+//! Reading is a task of its own, apart from the response body. actix-web-actors' `WebsocketContext` is both in one,
+//! so a client that takes no data would freeze its timers and all its sessions.
+//!
+//! Solves and checks are tasks, too. As futures that the reader polled, they held permits that the reader itself
+//! waited for.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use actix_http::ws::{CloseCode, CloseReason};
+use actix_web::error::PayloadError;
+use actix_web::web::{Bytes, Data, Payload};
+use futures_util::future::{Either, LocalBoxFuture, select};
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::http::access::{Access, StreamPermit};
+use crate::http::api::costs::PendingUpdates;
+use crate::http::api::solve_stream;
+use crate::http::api::verify;
+use crate::http::error::HttpProblem;
+use crate::http::request::decoder::MAX_INLINE_DECODE_BYTES;
+use crate::http::state::AppState;
+use crate::http::transport::connection::Connection;
+use crate::http::websocket::inbound::{Incoming, MessageDecoder, TextMessage};
+use crate::http::websocket::outbound::{ControlFrames, Outgoing};
+use crate::http::websocket::subscriptions::Subscriptions;
+use crate::ids::SessionId;
+use crate::node::OpenedSession;
+use crate::policy::access::Permission;
+use crate::protocol::costs::{read_line, write_acknowledgement};
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::socket::{
+    MessageKind, PartialJson, Reply, RequestEnvelope, SessionRequest, append_envelope,
+    drop_envelope_warnings, read_token, subscription_problem,
+};
+use crate::protocol::verification::VerifyRequest;
+use crate::protocol::warning::Warning;
+use crate::runtime::clock::Sleep;
+use crate::runtime::moment::Moment;
+use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
+
+/// Solves and checks that one socket may have under way.
+const MAX_CONCURRENT_TASKS: usize = 8;
+/// What has arrived is read up to about this much before others get their turn.
+const READ_BATCH_BYTES: usize = 32 << 10;
+/// A client that takes no answer for this long is cut off.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long changes wait for room in their session.
+const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the first frames of a session are waited for.
+const FIRST_FRAMES_TIMEOUT: Duration = Duration::from_secs(1);
+/// A text that comes in several messages may take this long between two of them,
+const PARTIAL_JSON_TIMEOUT: Duration = Duration::from_secs(1);
+/// and may have this many bytes.
+const MAX_PARTIAL_JSON_BYTES: usize = MAX_INLINE_DECODE_BYTES;
+/// How long a client that is told to close may take to do so.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The client may not go on (IANA, WebSocket Close Code Numbers).
+const UNAUTHORIZED: u16 = 3000;
+
+/// What the requests of one socket share.
+pub struct SocketContext {
+    pub state: Data<AppState>,
+    /// What the client may do, by the key or token that it has shown last.
+    pub access: RefCell<Access>,
+    pub socket: ClientSocket,
+    pub control_frames: Rc<ControlFrames>,
+    pub subscriptions: Subscriptions,
+    pub outgoing: mpsc::Sender<Outgoing>,
+    pub connection: Option<Connection>,
+}
+
+/// The client is gone, or takes nothing.
+struct Disconnected;
+
+/// Why a conversation ends.
+enum Exit {
+    /// The client closed, with this reason.
+    ClientClosed(Option<CloseReason>),
+    /// We close, and say why.
+    ServerClosed(CloseReason),
+    Disconnected,
+}
+
+impl From<Disconnected> for Exit {
+    fn from(_: Disconnected) -> Self {
+        Self::Disconnected
+    }
+}
+
+/// What a conversation waits for.
+enum Event {
+    Chunk(Option<Result<Bytes, PayloadError>>),
+    /// A solve or a check was answered.
+    TaskDone(Result<(), Disconnected>),
+    PingDue,
+    Draining,
+    /// The client may no longer do what it could do.
+    AccessRevoked(Box<Problem>),
+    /// No more came of a text that had begun.
+    PartialJsonTimeout,
+}
+
+/// One socket's requests, in order.
+pub struct SocketReader {
+    ctx: Rc<SocketContext>,
+    payload: Payload,
+    inbound: MessageDecoder,
+    costs: PendingUpdates,
+    /// Of each update in `costs`, in order.
+    cost_envelopes: Vec<RequestEnvelope>,
+    partial_json: PartialJson,
+    partial_json_timer: Option<Pin<Box<Sleep>>>,
+    /// Tasks of their own: one that holds what the next message needs goes on while that is waited for.
+    tasks: JoinSet<Result<(), Disconnected>>,
+    draining: watch::Receiver<bool>,
+    ping: Pin<Box<Sleep>>,
+    last_received: Moment,
+    access_revoked: LocalBoxFuture<'static, Problem>,
+    _permit: Option<StreamPermit>,
+}
+
+impl SocketReader {
+    pub fn new(ctx: Rc<SocketContext>, payload: Payload, permit: Option<StreamPermit>) -> Self {
+        let AppState { decoder, clock, draining, ping_interval, .. } = &**ctx.state;
+        Self {
+            inbound: MessageDecoder::new(decoder.clone()),
+            costs: PendingUpdates::default(),
+            cost_envelopes: vec![],
+            partial_json: PartialJson::default(),
+            partial_json_timer: None,
+            tasks: JoinSet::new(),
+            draining: draining.clone(),
+            ping: Box::pin(clock.sleep(*ping_interval)),
+            last_received: clock.now(),
+            access_revoked: ctx.access().revoked().boxed_local(),
+            _permit: permit,
+            payload,
+            ctx,
+        }
+    }
+
+    /// Converses until one side closes; the socket is closed when the last handle to its line is gone.
+    pub async fn run(mut self) {
+        match self.read_loop().await {
+            Exit::Disconnected => {}
+            Exit::ClientClosed(reason) => {
+                // Whatever was asked before is answered.
+                while let Some(Ok(Ok(()))) = self.tasks.join_next().await {}
+                // A code that must not be sent is not sent back (RFC 6455 §7.4.1).
+                let reason = reason.filter(|reason| reason.code != CloseCode::Abnormal);
+                let _ = self.ctx.send(Outgoing::Close(reason)).await;
+            }
+            Exit::ServerClosed(reason) => {
+                self.tasks.abort_all();
+                if self.ctx.send(Outgoing::Close(Some(reason))).await.is_ok() {
+                    self.await_close().await;
+                }
+            }
+        }
+    }
+
+    /// Waits for the client's close frame, so that it can read ours, and drops what comes before it.
+    async fn await_close(&mut self) {
+        let timeout = self.ctx.state.clock.sleep(CLOSE_TIMEOUT);
+        let mut inbound = MessageDecoder::new(self.ctx.state.decoder.clone());
+        let payload = &mut self.payload;
+        let closed = async move {
+            while let Some(Ok(chunk)) = payload.next().await {
+                inbound.feed(&chunk);
+                loop {
+                    match inbound.next_message() {
+                        Ok(None) => break,
+                        Ok(Some(Incoming::Close(_))) => return,
+                        // After a breach nothing can be told from anything else.
+                        Err(_) => return,
+                        Ok(Some(_)) => {}
+                    }
+                }
+            }
+        };
+        select(pin!(closed), pin!(timeout)).await;
+    }
+
+    async fn read_loop(&mut self) -> Exit {
+        loop {
+            if let Err(exit) = self.handle_messages().await {
+                return exit;
+            }
+            let started = self.ctx.state.clock.now();
+            let event = self.next_event().await;
+            self.inbound.record_wait(self.ctx.state.clock.now().since(started));
+            let handled = match event {
+                Event::Chunk(chunk) => self.read_chunks(chunk),
+                Event::TaskDone(result) => result.map_err(Exit::from),
+                Event::PingDue => self.check_keepalive(),
+                Event::Draining => {
+                    Err(Exit::ServerClosed((CloseCode::Away, "the server is shutting down").into()))
+                }
+                Event::AccessRevoked(problem) => Err(Exit::ServerClosed(CloseReason {
+                    code: CloseCode::Other(UNAUTHORIZED),
+                    description: Some(problem.detail),
+                })),
+                Event::PartialJsonTimeout => self.reject_partial_json().await,
+            };
+            if let Err(exit) = handled {
+                return exit;
+            }
+        }
+    }
+
+    async fn next_event(&mut self) -> Event {
+        let Self { payload, tasks, draining, ping, partial_json_timer, access_revoked, .. } = self;
+        let mut drained = pin!(draining.wait_for(|draining| *draining));
+        poll_fn(|context| {
+            // Before all else: a client that never pauses would not be ended otherwise.
+            if let Poll::Ready(problem) = access_revoked.poll_unpin(context) {
+                return Poll::Ready(Event::AccessRevoked(Box::new(problem)));
+            }
+            if let Poll::Ready(chunk) = payload.poll_next_unpin(context) {
+                return Poll::Ready(Event::Chunk(chunk));
+            }
+            if let Poll::Ready(Some(result)) = tasks.poll_join_next(context) {
+                // What panics or is aborted has not been answered.
+                return Poll::Ready(Event::TaskDone(result.unwrap_or(Err(Disconnected))));
+            }
+            if drained.as_mut().poll(context).is_ready() {
+                return Poll::Ready(Event::Draining);
+            }
+            let timeout = partial_json_timer.as_mut().map(|timeout| timeout.as_mut().poll(context));
+            if timeout.is_some_and(|timeout| timeout.is_ready()) {
+                return Poll::Ready(Event::PartialJsonTimeout);
+            }
+            ping.as_mut().poll(context).map(|()| Event::PingDue)
+        })
+        .await
+    }
+
+    /// Takes a piece of what is sent, and what has arrived behind it.
+    fn read_chunks(&mut self, chunk: Option<Result<Bytes, PayloadError>>) -> Result<(), Exit> {
+        let (mut next, mut bytes_read) = (Some(chunk), 0);
+        while let Some(chunk) = next {
+            let Some(Ok(chunk)) = chunk else { return Err(Exit::Disconnected) };
+            bytes_read += chunk.len();
+            self.inbound.feed(&chunk);
+            if bytes_read >= READ_BATCH_BYTES {
+                break;
+            }
+            next = self.payload.next().now_or_never();
+        }
+        self.last_received = self.ctx.state.clock.now();
+        Ok(())
+    }
+
+    /// Asks a silent client for a sign of life, and gives one up that has sent none for too long.
+    fn check_keepalive(&mut self) -> Result<(), Exit> {
+        let AppState { clock, ping_interval, idle_timeout, .. } = &**self.ctx.state;
+        if clock.now().since(self.last_received) >= *idle_timeout {
+            if let Some(connection) = &self.ctx.connection {
+                connection.shut_down();
+            }
+            return Err(Exit::Disconnected);
+        }
+        self.ctx.control_frames.ping();
+        self.ping = Box::pin(clock.sleep(*ping_interval));
+        Ok(())
+    }
+
+    /// Has everything done that has arrived in full.
+    async fn handle_messages(&mut self) -> Result<(), Exit> {
+        loop {
+            match self.inbound.next_message().map_err(Exit::ServerClosed)? {
+                None => break,
+                Some(Incoming::Text(text)) => self.handle_text(text).await?,
+                Some(Incoming::Ping(payload)) => self.ctx.control_frames.pong(payload),
+                Some(Incoming::Pong) => {}
+                Some(Incoming::Close(reason)) => {
+                    self.apply_costs().await?;
+                    return Err(Exit::ClientClosed(reason));
+                }
+            }
+        }
+        Ok(self.apply_costs().await?)
+    }
+
+    async fn handle_text(
+        &mut self,
+        TextMessage { text, memory_permit }: TextMessage,
+    ) -> Result<(), Disconnected> {
+        let (parsed, text) = match self.ctx.parse_envelope(text).await {
+            Ok(parsed) => parsed,
+            Err(problem) => return self.ctx.reject(&RequestEnvelope::default(), problem).await,
+        };
+        let error = match parsed {
+            Ok((kind, envelope)) => {
+                if !self.partial_json.is_empty() {
+                    self.reject_partial_json().await?;
+                }
+                return self.dispatch(kind, envelope, text, memory_permit).await;
+            }
+            Err(error) => error,
+        };
+        let is_partial =
+            error.1.kind == ProblemKind::MalformedBody || !self.partial_json.is_empty();
+        if !is_partial || self.partial_json.len() + text.len() > MAX_PARTIAL_JSON_BYTES {
+            let (envelope, problem) = error;
+            return self.ctx.reject(&envelope, *problem).await;
+        }
+        if self.partial_json.push(&text) {
+            let timeout = self.ctx.state.clock.sleep(PARTIAL_JSON_TIMEOUT);
+            self.partial_json_timer = Some(Box::pin(timeout));
+            return Ok(());
+        }
+        self.partial_json_timer = None;
+        let complete = self.partial_json.take();
+        match RequestEnvelope::result(&complete) {
+            Ok((kind, envelope)) => self.dispatch(kind, envelope, complete, None).await,
+            Err((envelope, problem)) => self.ctx.reject(&envelope, *problem).await,
+        }
+    }
+
+    /// Says what is wrong with a text whose end has not come.
+    async fn reject_partial_json<E: From<Disconnected>>(&mut self) -> Result<(), E> {
+        self.partial_json_timer = None;
+        let text = self.partial_json.take();
+        if let Err((envelope, problem)) = RequestEnvelope::result(&text) {
+            self.ctx.reject(&envelope, *problem).await?;
+        }
+        Ok(())
+    }
+
+    /// Does what is asked, or begins to.
+    async fn dispatch(
+        &mut self,
+        kind: MessageKind,
+        envelope: RequestEnvelope,
+        text: String,
+        memory_permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), Disconnected> {
+        if matches!(kind, MessageKind::CostUpdate | MessageKind::CostReport) {
+            return self.queue_update(envelope, text, memory_permit).await;
+        }
+        // What was sent before it counts before it.
+        self.apply_costs().await?;
+        let ctx = Rc::clone(&self.ctx);
+        match kind {
+            MessageKind::SolveRequest => {
+                let envelope_copy = envelope.clone();
+                self.spawn_task(envelope_copy, async move {
+                    ctx.solve(envelope, text, memory_permit).await
+                })
+                .await?;
+            }
+            MessageKind::Verify => {
+                let envelope_copy = envelope.clone();
+                self.spawn_task(envelope_copy, async move { ctx.verify(envelope, text).await })
+                    .await?;
+            }
+            MessageKind::Subscribe => ctx.subscribe(envelope, &text).await?,
+            MessageKind::Unsubscribe => ctx.unsubscribe(envelope, &text).await?,
+            MessageKind::Cancel => {
+                // What was asked of the session before is answered before it ends.
+                while let Some(result) = self.tasks.join_next().await {
+                    result.unwrap_or(Err(Disconnected))?;
+                }
+                ctx.cancel(envelope, &text).await?;
+            }
+            MessageKind::Authorize => self.authorize(envelope, &text).await?,
+            MessageKind::Ping => ctx.reply(&envelope, &Reply::Pong, &[]).await?,
+            MessageKind::CostUpdate | MessageKind::CostReport => {}
+        }
+        Ok(())
+    }
+
+    /// Goes on with the next token of the client.
+    async fn authorize(
+        &mut self,
+        envelope: RequestEnvelope,
+        text: &str,
+    ) -> Result<(), Disconnected> {
+        let reauthenticated = async { self.ctx.access().reauthenticate(read_token(text)?).await };
+        match reauthenticated.await {
+            Ok(access) => {
+                self.access_revoked = access.clone().revoked().boxed_local();
+                self.ctx.access.replace(access);
+                self.ctx.reply(&envelope, &Reply::Authorized, &[]).await
+            }
+            Err(problem) => self.ctx.reject(&envelope, problem).await,
+        }
+    }
+
+    /// Begins an input, as soon as there are not too many of them. One that panics costs its own answer alone.
+    async fn spawn_task(
+        &mut self,
+        envelope: RequestEnvelope,
+        task: impl Future<Output = Result<(), Disconnected>> + 'static,
+    ) -> Result<(), Disconnected> {
+        while self.tasks.len() >= MAX_CONCURRENT_TASKS
+            && let Some(result) = self.tasks.join_next().await
+        {
+            result.unwrap_or(Err(Disconnected))?;
+        }
+        let ctx = Rc::clone(&self.ctx);
+        self.tasks.spawn_local(async move {
+            let Ok(result) = AssertUnwindSafe(task).catch_unwind().await else {
+                let problem = Problem::new(ProblemKind::Internal, "this request made weir panic");
+                return ctx.reject(&envelope, problem).await;
+            };
+            result
+        });
+        Ok(())
+    }
+
+    async fn queue_update(
+        &mut self,
+        envelope: RequestEnvelope,
+        text: String,
+        memory_permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), Disconnected> {
+        let parsed = match text.len() <= MAX_INLINE_DECODE_BYTES {
+            true => read_line(text.as_bytes(), None),
+            false => {
+                let decode = move || {
+                    let _permit = memory_permit;
+                    read_line(text.as_bytes(), None)
+                };
+                match self.ctx.state.decoder.decode_in_background(decode).await {
+                    Ok(parsed) => parsed,
+                    Err(problem) => return self.ctx.reject(&envelope, problem).await,
+                }
+            }
+        };
+        // A batch has one precondition.
+        if self.cost_envelopes.last().is_some_and(|last| last.at_least != envelope.at_least) {
+            self.apply_costs().await?;
+        }
+        self.costs.push(None, parsed);
+        self.cost_envelopes.push(envelope);
+        match self.costs.has_capacity() {
+            true => Ok(()),
+            false => self.apply_costs().await,
+        }
+    }
+
+    /// Has the changes worked in that were gathered, and acknowledges them.
+    async fn apply_costs(&mut self) -> Result<(), Disconnected> {
+        if self.costs.is_empty() {
+            return Ok(());
+        }
+        let (costs, envelopes) =
+            (std::mem::take(&mut self.costs), std::mem::take(&mut self.cost_envelopes));
+        let access = self.ctx.access().at_least(envelopes.first().and_then(|first| first.at_least));
+        let completed = costs.apply_all(&access, BACKPRESSURE_TIMEOUT).await;
+        for (envelopes, (_, mut receipt, outcome)) in envelopes.into_iter().zip(completed) {
+            receipt.warnings = drop_envelope_warnings(receipt.warnings);
+            let mut text = Vec::with_capacity(160);
+            write_acknowledgement(&mut text, None, &receipt, &outcome);
+            append_envelope(&mut text, &envelopes);
+            self.ctx.send(Outgoing::Message(text)).await?;
+        }
+        Ok(())
+    }
+}
+
+type ParsedEnvelope = Result<(MessageKind, RequestEnvelope), (RequestEnvelope, Box<Problem>)>;
+
+impl SocketContext {
+    pub fn access(&self) -> Access {
+        self.access.borrow().clone()
+    }
+
+    /// Reads what a text asks for; a large one where nobody waits for it.
+    async fn parse_envelope(&self, text: String) -> Result<(ParsedEnvelope, String), Problem> {
+        if text.len() <= MAX_INLINE_DECODE_BYTES {
+            return Ok((RequestEnvelope::result(&text), text));
+        }
+        self.state
+            .decoder
+            .decode_in_background(move || (RequestEnvelope::result(&text), text))
+            .await
+    }
+
+    async fn solve(
+        &self,
+        envelope: RequestEnvelope,
+        text: String,
+        memory_permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), Disconnected> {
+        if let Err(problem) = self.check_subscription_limit() {
+            return self.reject(&envelope, problem).await;
+        }
+        let access = self.access();
+        let admitted =
+            access.node.require(Permission::Solve).map_err(|error| *HttpProblem::from(error).0);
+        if let Err(error) = admitted.and_then(|()| access.check_rate_limit()) {
+            return self.reject(&envelope, error).await;
+        }
+        let mut prepared = match self.state.decoder.prepare_from_json(text, memory_permit).await {
+            Ok(prepared) => prepared,
+            Err(problem) => return self.reject(&envelope, problem).await,
+        };
+        let mut warnings = vec![];
+        if prepared.stream.flush_interval.is_some() {
+            warnings.push(Warning {
+                pointer: "/options/flush_interval_ms".to_owned(),
+                detail: "ignored: a socket's sessions share one, in its address".to_owned(),
+            });
+        }
+        prepared.warnings = drop_envelope_warnings(prepared.warnings);
+        let subscriber = Some(self.socket.clone());
+        match solve_stream::open_session(&access, prepared, subscriber).await {
+            Ok(OpenedSession { session, frames: Some(frames) }) => {
+                self.start_subscription(&envelope, session, frames, &warnings).await
+            }
+            Ok(OpenedSession { frames: None, .. }) => Ok(()),
+            Err(HttpProblem(problem)) => self.reject(&envelope, *problem).await,
+        }
+    }
+
+    async fn verify(&self, envelope: RequestEnvelope, text: String) -> Result<(), Disconnected> {
+        let decode = move || VerifyRequest::from_json(text.as_bytes());
+        let result = async {
+            self.access().check_rate_limit()?;
+            let mut request = self.state.decoder.decode_in_background(decode).await??;
+            request.warnings = drop_envelope_warnings(request.warnings);
+            verify::run_verification(&self.access().at_least(envelope.at_least), request).await
+        };
+        match result.await {
+            Ok(mut document) => {
+                append_envelope(&mut document, &envelope);
+                self.send(Outgoing::Message(document)).await
+            }
+            Err(problem) => self.reject(&envelope, problem).await,
+        }
+    }
+
+    async fn subscribe(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
+        let request = self.check_subscription_limit().and_then(|()| {
+            let request = SessionRequest::read(MessageKind::Subscribe, text)?;
+            match self.subscriptions.contains(request.session) {
+                true => Err(subscription_problem(
+                    "a session that this socket does not follow",
+                    request.session,
+                )
+                .with_hint("unsubscribe first, to begin anew")),
+                false => Ok(request),
+            }
+        });
+        let SessionRequest { session, from_sequence, include_solution, warnings } = match request {
+            Ok(request) => request,
+            Err(problem) => return self.reject(&envelope, problem).await,
+        };
+        let node = self.access().node.at_least(envelope.at_least);
+        match node.subscribe(session, include_solution, from_sequence, &self.socket).await {
+            Ok(frames) => self.start_subscription(&envelope, session, frames, &warnings).await,
+            Err(error) => self.reject(&envelope, *HttpProblem::from(error).0).await,
+        }
+    }
+
+    /// Sends a session's frames from now on. The first of them are waited for, so that they precede
+    /// whatever is asked next.
+    async fn start_subscription(
+        &self,
+        envelope: &RequestEnvelope,
+        session: SessionId,
+        mut frames: FrameReceiver,
+        warnings: &[Warning],
+    ) -> Result<(), Disconnected> {
+        let timeout = pin!(self.state.clock.sleep(FIRST_FRAMES_TIMEOUT));
+        let first = match select(pin!(frames.next()), timeout).await {
+            Either::Left((first, _)) => first,
+            Either::Right(_) => None,
+        };
+        // The first session has the place of the socket.
+        let permit = match self.subscriptions.len() {
+            0 => None,
+            _ => match self.access().acquire_stream_permit() {
+                Ok(permit) => permit,
+                Err(problem) => return self.reject(envelope, problem).await,
+            },
+        };
+        self.reply(envelope, &Reply::Subscribed { session_id: session }, warnings).await?;
+        let stream = self.subscriptions.add(session, frames, first, permit);
+        self.send(Outgoing::Subscription(stream)).await
+    }
+
+    fn check_subscription_limit(&self) -> Result<(), Problem> {
+        let max_subscriptions = self.state.max_subscriptions;
+        if self.subscriptions.len() < max_subscriptions {
+            return Ok(());
+        }
+        let detail = format!("a socket follows at most {max_subscriptions} sessions");
+        Err(Problem::new(ProblemKind::TooManySubscriptions, detail))
+    }
+
+    async fn unsubscribe(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
+        let request = SessionRequest::read(MessageKind::Unsubscribe, text);
+        let (session, warnings) = match request {
+            Ok(SessionRequest { session, warnings, .. }) => (session, warnings),
+            Err(problem) => return self.reject(&envelope, problem).await,
+        };
+        match self.subscriptions.remove(session) {
+            true => {
+                self.reply(&envelope, &Reply::Unsubscribed { session_id: session }, &warnings).await
+            }
+            false => {
+                let problem = subscription_problem("a session that this socket follows", session);
+                self.reject(&envelope, problem).await
+            }
+        }
+    }
+
+    async fn cancel(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
+        let request = SessionRequest::read(MessageKind::Cancel, text);
+        let (session, warnings) = match request {
+            Ok(SessionRequest { session, warnings, .. }) => (session, warnings),
+            Err(problem) => return self.reject(&envelope, problem).await,
+        };
+        match self.access().node.delete(session).await {
+            Ok(()) => {
+                self.reply(&envelope, &Reply::Cancelled { session_id: session }, &warnings).await
+            }
+            Err(error) => self.reject(&envelope, *HttpProblem::from(error).0).await,
+        }
+    }
+
+    async fn reject(
+        &self,
+        envelope: &RequestEnvelope,
+        problem: Problem,
+    ) -> Result<(), Disconnected> {
+        self.reply(envelope, &Reply::Error { problem: Box::new(problem) }, &[]).await
+    }
+
+    async fn reply(
+        &self,
+        envelope: &RequestEnvelope,
+        reply: &Reply,
+        warnings: &[Warning],
+    ) -> Result<(), Disconnected> {
+        self.send(Outgoing::Message(reply.to_json(envelope, warnings))).await
+    }
+
+    /// Waits until the client takes what came before, but not for longer than it may stall.
+    async fn send(&self, outgoing: Outgoing) -> Result<(), Disconnected> {
+        let stalled = pin!(self.state.clock.sleep(STALL_TIMEOUT));
+        let sending = pin!(self.outgoing.send(outgoing));
+        match select(sending, stalled).await {
+            Either::Left((sent, _)) => sent.map_err(|_| Disconnected),
+            Either::Right(_) => {
+                if let Some(connection) = &self.connection {
+                    connection.shut_down();
+                }
+                Err(Disconnected)
+            }
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Places for the nodes of a graph, so that its shape can be seen: a ring comes out round, a grid flat. The same graph
+//! gets the same places everywhere.
+//!
+//! A coarser graph is laid out first, and each node begins where its coarse one came to rest.
+//!
+//! Source: Walshaw, *A multilevel algorithm for force-directed graph drawing*, J. Graph Algorithms Appl. 7 (2003) 253.
+
+use super::coarsening::CoarseGraph;
+use super::forces::{Point, apply_forces, displacement, length};
+use super::graph::Graph;
+
+/// Rounds for small graphs, which decide over the whole shape, and for large ones, where only details are left.
+const ROUNDS: [(usize, usize); 3] = [(500, 300), (5_000, 80), (usize::MAX, 40)];
+
+/// Free room around an island, in lengths of an edge.
+const MARGIN: f64 = 1.5;
+
+/// Wider than high, as screens are.
+const ASPECT_RATIO: f64 = 1.6;
+
+/// Where the nodes of a graph are.
+pub(super) struct Layout {
+    /// To the right and down from 0; an edge is about 1 long.
+    pub positions: Vec<Point>,
+    /// Mean length of an edge, as a part of the mean distance between nodes of the same island.
+    pub edge_length: f64,
+}
+
+impl Layout {
+    /// Islands lie beside each other, the largest first. 10,000 nodes take about a second.
+    pub fn new(graph: &Graph) -> Self {
+        let mut positions = vec![[0.0; 2]; graph.node_count()];
+        let mut components = connected_components(graph);
+        components.sort_by_key(|nodes| std::cmp::Reverse(nodes.len()));
+        let (mut edge_lengths, mut distances) = (0.0, 0.0);
+        let mut sizes = Vec::with_capacity(components.len());
+        for nodes in &components {
+            let component = subgraph(graph, nodes);
+            let mut local = multilevel_layout(&component, &vec![1; nodes.len()]);
+            align_principal_axis(&mut local);
+            let edge_length =
+                |(one, other): (usize, usize)| length(displacement(local[one], local[other]));
+            edge_lengths += component.edges().map(edge_length).sum::<f64>();
+            distances += component.edge_count() as f64 * mean_distance(&local);
+            sizes.push(move_to_origin(&mut local));
+            nodes
+                .iter()
+                .zip(local)
+                .for_each(|(&node, position)| positions[node as usize] = position);
+        }
+        for (nodes, corner) in components.iter().zip(pack_shelves(&sizes)) {
+            for &node in nodes {
+                let position = &mut positions[node as usize];
+                *position = [position[0] + corner[0], position[1] + corner[1]];
+            }
+        }
+        Self { positions, edge_length: edge_lengths / distances }
+    }
+}
+
+/// From each node to one whose number has nothing to do with its own.
+fn mean_distance(positions: &[Point]) -> f64 {
+    let nodes = positions.len();
+    let other = |node: usize| (node * 7_919 + nodes / 2 + 1) % nodes;
+    let distances =
+        (0..nodes).map(|node| length(displacement(positions[node], positions[other(node)])));
+    distances.sum::<f64>() / nodes as f64
+}
+
+/// The nodes of each connected part.
+fn connected_components(graph: &Graph) -> Vec<Vec<u32>> {
+    let (mut visited, mut components) = (vec![false; graph.node_count()], vec![]);
+    let mut stack = vec![];
+    for node in 0..graph.node_count() {
+        let mut component = vec![];
+        stack.extend((!visited[node]).then_some(node as u32));
+        visited[node] = true;
+        while let Some(node) = stack.pop() {
+            component.push(node);
+            for &other in graph.neighbors(node as usize) {
+                if !std::mem::replace(&mut visited[other as usize], true) {
+                    stack.push(other);
+                }
+            }
+        }
+        components.extend((!component.is_empty()).then_some(component));
+    }
+    components
+}
+
+/// The graph of these nodes, numbered in their order.
+fn subgraph(graph: &Graph, nodes: &[u32]) -> Graph {
+    if nodes.len() == graph.node_count() && nodes.is_sorted() {
+        return graph.clone();
+    }
+    let mut local_index = vec![0; graph.node_count()];
+    nodes.iter().enumerate().for_each(|(index, &node)| local_index[node as usize] = index);
+    let pairs = nodes.iter().enumerate().flat_map(|(index, &node)| {
+        graph.neighbors(node as usize).iter().map(move |&other| (index, other))
+    });
+    let pairs = pairs.map(|(index, other)| (index, local_index[other as usize]));
+    Graph::from_edges(nodes.len(), pairs.filter(|(one, other)| one < other))
+}
+
+/// Lays out a connected graph whose nodes stand for `sizes` others.
+fn multilevel_layout(graph: &Graph, sizes: &[u32]) -> Vec<Point> {
+    let nodes = graph.node_count();
+    if nodes <= 2 {
+        return (0..nodes).map(|node| [node as f64, 0.0]).collect();
+    }
+    let coarse = CoarseGraph::new(graph, sizes);
+    let positions = multilevel_layout(&coarse.graph, &coarse.sizes);
+    let scale = graph.diameter() as f64 / coarse.graph.diameter().max(1) as f64;
+    let mut positions: Vec<Point> = (0..nodes)
+        .map(|node| {
+            let [x, y] = positions[coarse.fine_to_coarse[node] as usize];
+            let [dx, dy] = jitter(node);
+            [scale * x + 0.4 * dx, scale * y + 0.4 * dy]
+        })
+        .collect();
+    let rounds =
+        ROUNDS.iter().find(|(max_nodes, _)| nodes <= *max_nodes).map_or(0, |(_, rounds)| *rounds);
+    apply_forces(graph, &mut positions, rounds);
+    positions
+}
+
+/// Points that fill the square around 0 evenly: no two of them together, and none of them by chance.
+///
+/// Source: Roberts, *The unreasonable effectiveness of quasirandom sequences* (2018).
+fn jitter(index: usize) -> Point {
+    [0.754_877_666_246_692_7, 0.569_840_290_998_053_2]
+        .map(|step| (index as f64 * step).fract() - 0.5)
+}
+
+/// Turns places so that they reach farthest across.
+fn align_principal_axis(positions: &mut [Point]) {
+    let sum = positions
+        .iter()
+        .fold([0.0; 2], |sum, position| [sum[0] + position[0], sum[1] + position[1]]);
+    let center = sum.map(|sum| sum / positions.len() as f64);
+    let (mut xx, mut yy, mut xy) = (0.0, 0.0, 0.0);
+    for position in positions.iter() {
+        let [x, y] = displacement(*position, center);
+        (xx, yy, xy) = (xx + x * x, yy + y * y, xy + x * y);
+    }
+    // The eigenvector of the larger eigenvalue of [wide both; both high].
+    let half = (xx - yy) / 2.0;
+    let root = length([half, xy]);
+    let axis = if half > 0.0 { [half + root, xy] } else { [xy, root - half] };
+    let length = length(axis);
+    if length > 0.0 {
+        let [cos, sin] = axis.map(|value| value / length);
+        for position in positions {
+            let [x, y] = displacement(*position, center);
+            *position = [cos * x + sin * y, cos * y - sin * x];
+        }
+    }
+}
+
+/// Moves places to where coordinates begin at 0; answers with how far they reach.
+fn move_to_origin(positions: &mut [Point]) -> Point {
+    let min =
+        |axis: usize| positions.iter().fold(f64::MAX, |min, position| min.min(position[axis]));
+    let corner = [min(0), min(1)];
+    let mut size = [0.0_f64; 2];
+    for position in positions {
+        *position = displacement(*position, corner);
+        size = [size[0].max(position[0]), size[1].max(position[1])];
+    }
+    size
+}
+
+/// Corners for boxes of these sizes: in lines, each as high as its first box.
+fn pack_shelves(sizes: &[Point]) -> Vec<Point> {
+    let sizes: Vec<Point> = sizes.iter().map(|size| size.map(|side| side + MARGIN)).collect();
+    let area: f64 = sizes.iter().map(|size| size[0] * size[1]).sum();
+    let width = sizes.iter().fold((ASPECT_RATIO * area).sqrt(), |width, size| width.max(size[0]));
+    let (mut corner, mut height) = ([0.0, 0.0], 0.0_f64);
+    let pack = |size: &Point| {
+        if corner[0] + size[0] > width * (1.0 + 1e-9) {
+            (corner, height) = ([0.0, corner[1] + height], 0.0);
+        }
+        let origin = corner;
+        (corner[0], height) = (corner[0] + size[0], height.max(size[1]));
+        origin
+    };
+    sizes.iter().map(pack).collect()
+}

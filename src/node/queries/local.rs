@@ -1,0 +1,269 @@
+//! Answers from the sessions of this node. A session that is in the store alone comes back for them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::MailboxError;
+use futures_util::future::join_all;
+use tokio::sync::oneshot;
+
+use crate::ids::{SessionId, SystemVersion};
+use crate::layout::picture::{self, Picture};
+use crate::node::Node;
+use crate::node::messages::{
+    DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus, ListSessions,
+};
+use crate::policy::access::Permission;
+use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
+use crate::protocol::status::SessionStatus;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::storage::StorageError;
+use crate::session::messages::{
+    ApplyUpdates, DeleteStored, GetResiduals, GetSessionStatus, OpenError, QueryEntries,
+    QueryError, QueryMatrix, ReadResult, ReadSolution, RequestCertificate, SessionError,
+    SessionHandle, SolutionError, Verify,
+};
+use crate::session::query::{MatrixSnapshot, SessionPicture};
+use crate::swarm::message::{Query, Reply, Response};
+use crate::swarm::node_error::NodeError;
+
+/// How long a session may keep others waiting that want a picture.
+const MATRIX_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Node {
+    pub(in crate::node) async fn query_local(&self, session: SessionId, query: Query) -> Reply {
+        self.require(query.required_permission())?;
+        if self.at_least.is_some() && query.is_immediate_read() {
+            self.find_at_version(session).await?;
+        }
+        Ok(match query {
+            Query::Status => Response::Status(Box::new(self.status_local(session).await?)),
+            Query::CatchUp => {
+                let status = Box::pin(self.catch_up_local(session)).await?;
+                Response::Status(Box::new(self.with_node_status(status)))
+            }
+            Query::Residuals => {
+                let handle = self.find_consistent(Permission::Read, session).await?;
+                Response::Residuals(handle.residuals.send(GetResiduals(session)).await?)
+            }
+            Query::Read { min_version, indices } => Response::ReadResult(Box::new(
+                self.read_local(session, min_version, indices).await?,
+            )),
+            Query::Update(mut updates) => {
+                if updates.iter().any(|update| update.report.is_some()) {
+                    updates = Box::pin(self.authenticate_reports(session, updates)).await?;
+                }
+                let handle = self.find_consistent(Permission::Change, session).await?;
+                Response::Verdicts(ApplyUpdates::send(updates, &handle.updates).await?)
+            }
+            Query::Entries(request) => {
+                let send =
+                    |handle: &SessionHandle| handle.entries.send(QueryEntries(request.clone()));
+                Response::Entries(self.call_session(session, send).await?)
+            }
+            Query::Verify(request) => {
+                let send = |handle: &SessionHandle| {
+                    let (probes, unknowns) = (handle.probes.clone(), handle.unknowns);
+                    self.inner.verifier.send(Verify {
+                        probes,
+                        unknowns,
+                        challenge: request.clone(),
+                    })
+                };
+                Response::Verification(Box::new(self.call_session(session, send).await?))
+            }
+            Query::Certificate(request) => Response::Certification(Box::new(
+                Box::pin(self.certify_local(session, request)).await?,
+            )),
+            Query::Picture => {
+                Response::Picture(Box::new(Box::pin(self.picture_local(session)).await?))
+            }
+            Query::Delete => self.delete_local(session).await.map(|()| Response::Deleted)?,
+        })
+    }
+
+    /// Asks a session, and again if it was on its way to the store.
+    async fn call_session<T, F>(
+        &self,
+        session: SessionId,
+        send: impl Fn(&SessionHandle) -> F,
+    ) -> Result<T, NodeError>
+    where
+        F: Future<Output = Result<Result<T, QueryError>, MailboxError>>,
+    {
+        loop {
+            let handle = self.find_consistent(Permission::Read, session).await?;
+            match send(&handle).await? {
+                Err(QueryError::Session(SessionError::Evicted)) => {}
+                response => return self.check_lease(&handle).and(response.map_err(Into::into)),
+            }
+        }
+    }
+
+    /// A status with what only the node knows.
+    fn with_node_status(&self, status: SessionStatus) -> SessionStatus {
+        let owner = self.inner.store.as_ref().and_then(|store| store.health.own_address());
+        SessionStatus {
+            owner: owner.map(|it| it.to_string()),
+            outdated_ms: self.outdated_ms(),
+            ..status
+        }
+    }
+
+    pub(in crate::node) async fn status_local(
+        &self,
+        session: SessionId,
+    ) -> Result<SessionStatus, NodeError> {
+        if let Some(status) = self.inner.directory.send(GetEvictedStatus(session)).await? {
+            self.check_visible(session, &status.tenant)?;
+            return Ok(self.with_node_status(*status));
+        }
+        let handle = self.find(Permission::Read, session).await?;
+        let status = handle.status.send(GetSessionStatus).await?;
+        let trend = handle.residuals.send(GetResiduals(session)).await?.trend();
+        Ok(SessionStatus { residual_trend: trend.map(Into::into), ..self.with_node_status(status) })
+    }
+
+    /// All sessions, oldest first, then those that are in the store alone; at most `limit`.
+    pub(in crate::node) async fn list_local(
+        &self,
+        limit: usize,
+    ) -> Result<Vec<SessionStatus>, NodeError> {
+        self.require(Permission::Read)?;
+        let (handles, evicted) = self.inner.directory.send(ListSessions).await?;
+        let handles = handles.iter().filter(|it| self.caller.can_access(it.session, &it.tenant));
+        let evicted =
+            evicted.into_iter().filter(|it| self.caller.can_access(it.session_id, &it.tenant));
+        let request = handles.take(limit).map(|handle| handle.status.send(GetSessionStatus));
+        // A session that stopped while it was asked is no longer one.
+        let mut statuses: Vec<_> = join_all(request).await.into_iter().flatten().collect();
+        statuses.extend(evicted.take(limit.saturating_sub(statuses.len())));
+        Ok(statuses.into_iter().map(|status| self.with_node_status(status)).collect())
+    }
+
+    async fn read_local(
+        &self,
+        session: SessionId,
+        min_version: Option<SystemVersion>,
+        indices: Option<Vec<u32>>,
+    ) -> Result<ReadResult, NodeError> {
+        let ReadResult { status, mut state } = loop {
+            let handle = self.find_consistent(Permission::Read, session).await?;
+            match handle.solution.send(ReadSolution { min_version }).await? {
+                Err(SolutionError::Evicted) => {}
+                result => break self.check_lease(&handle).and(result.map_err(Into::into))?,
+            }
+        };
+        if let Some((state, indices)) = state.as_mut().zip(indices) {
+            let selected = indices.into_iter().filter_map(|index| state.x.get(index as usize));
+            state.x = Arc::new(selected.copied().collect());
+        }
+        Ok(ReadResult { status: self.with_node_status(status), state })
+    }
+
+    async fn certify_local(
+        &self,
+        session: SessionId,
+        request: CertificateRequest,
+    ) -> Result<Certification, NodeError> {
+        let clock = &self.inner.environment.clock;
+        let deadline = clock.now().after(request.timeout);
+        // The present version has all that feeds have acknowledged.
+        if !matches!(request.freshness, Freshness::AtLeast(Some(_)))
+            && self.find(Permission::Read, session).await?.feeds.is_some()
+        {
+            clock
+                .timeout(request.timeout, self.catch_up_local(session))
+                .await
+                .ok_or(QueryError::NotCertifiedYet)??;
+        }
+        let send = |handle: &SessionHandle| {
+            let (reply, response) = oneshot::channel();
+            // The session may be asked in several lives.
+            let timeout = deadline.since(clock.now());
+            let request = CertificateRequest { timeout, ..request.clone() };
+            let (cancel_guard, cancelled) = oneshot::channel();
+            handle.certificate.do_send(RequestCertificate { request, reply_to: reply, cancelled });
+            async {
+                let _cancel_guard = cancel_guard;
+                response.await.map_err(|_| MailboxError::Closed)
+            }
+        };
+        self.call_session(session, send).await
+    }
+
+    async fn picture_local(&self, session: SessionId) -> Result<SessionPicture, NodeError> {
+        let SessionStatus { system_version, unknowns, nonzeros, .. } =
+            self.status_local(session).await?;
+        if nonzeros > picture::MAX_ENTRIES {
+            return Ok(SessionPicture { system_version, unknowns, picture: None });
+        }
+        let environment = &self.inner.environment;
+        let _permit = self.inner.picture_permit.acquire().await.map_err(|_| NodeError::Stopped)?;
+        let response = self.call_session(session, |handle| handle.matrix.send(QueryMatrix));
+        let response = environment.clock.timeout(MATRIX_TIMEOUT, response).await;
+        let MatrixSnapshot { system_version, matrix } = response.ok_or(QueryError::InSetup)??;
+        let picture = environment.spawn_blocking(move || Picture::from_matrix(&matrix)).await;
+        Ok(SessionPicture {
+            system_version,
+            unknowns,
+            picture: picture.map_err(|_| NodeError::Stopped)?,
+        })
+    }
+
+    async fn delete_local(&self, session: SessionId) -> Result<(), NodeError> {
+        if !self.caller.can_access_all() {
+            self.find_to_delete(session).await?;
+        }
+        loop {
+            match self.inner.directory.send(DeleteSession(session)).await? {
+                DeleteOutcome::Deleted => {
+                    if let Some(store) =
+                        self.inner.store.as_ref().filter(|store| store.flushes_deletes())
+                        && !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords)
+                    {
+                        // The session may take a while until it says so itself.
+                        store.address.do_send(DeleteStored(session));
+                    }
+                    // Another node may have taken it up meanwhile, and is to be asked.
+                    if self.flush_deletion(session).await? {
+                        return Ok(());
+                    }
+                }
+                // Another node may have it, or have had it.
+                DeleteOutcome::NotFound
+                    if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
+                {
+                    self.flush_deletion(session).await?;
+                    self.find_to_delete(session).await?;
+                }
+                DeleteOutcome::NotFound => {
+                    self.flush_deletion(session).await?;
+                    return Err(NodeError::UnknownSession(session));
+                }
+                // Whatever came of it.
+                DeleteOutcome::InTransit(done) => drop(done.await),
+            }
+        }
+    }
+
+    /// Makes sure that a session is the caller's and this node's. It needs no room here.
+    async fn find_to_delete(&self, session: SessionId) -> Result<(), NodeError> {
+        match self.find(Permission::Solve, session).await {
+            Ok(_) | Err(NodeError::Rejected(OpenError::Overloaded(_))) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Waits until the store has forgotten what has ended. False where another node has the session.
+    async fn flush_deletion(&self, session: SessionId) -> Result<bool, NodeError> {
+        let Some(store) = self.inner.store.as_ref().filter(|store| store.flushes_deletes()) else {
+            return Ok(true);
+        };
+        match store.address.send(FlushStore(session)).await? {
+            Ok(()) => Ok(true),
+            Err(StorageError::Fenced) => Ok(false),
+            Err(error) => Err(NodeError::DeleteFailed { session, error }),
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Finds the owner of a session for one request, again and again until it answers.
+//!
+//! The store knows the owners of the sessions that it keeps. The other nodes are asked for the rest: sessions that are
+//! not live, have ended, or have just been opened.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use crate::ids::{PublicKey, SessionId};
+use crate::node::Node;
+use crate::node::messages::GetEvictedStatus;
+use crate::node::relay::{Relay, RelayError};
+use crate::runtime::moment::Moment;
+use crate::runtime::storage::{Contact, NodeAddress, Peer};
+use crate::runtime::tasks::race;
+use crate::session::messages::OpenError;
+use crate::swarm::connection::LinkError;
+use crate::swarm::message::Operation;
+use crate::swarm::node_error::NodeError;
+
+/// Sessions whose owners are remembered, about 100 bytes each.
+const MAX_ROUTES: usize = 1 << 16;
+/// The other nodes are asked, too, if the store has not named an owner after this time.
+const BROADCAST_DELAY: Duration = Duration::from_millis(20);
+/// Before the third try. Pauses double, up to a tenth of a lease.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Owner {
+    ThisNode,
+    Peer(Contact),
+}
+
+/// The tries of one request.
+pub(super) struct OwnerLookup<'a> {
+    node: &'a Node,
+    relay: &'a Relay,
+    session: SessionId,
+    failing_since: Option<Moment>,
+    /// The owners that have had the request. Each new one is given the whole patience.
+    reached: BTreeSet<PublicKey>,
+    backoff: Duration,
+    /// A node that was taken for the owner has not known the session.
+    retried_unknown_session: bool,
+    has_lost_response: bool,
+}
+
+impl Relay {
+    fn routes(&self) -> MutexGuard<'_, BTreeMap<SessionId, Contact>> {
+        self.routes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn cache_route(&self, session: SessionId, owner: Contact) {
+        let mut routes = self.routes();
+        if routes.len() >= MAX_ROUTES {
+            // Ids are drawn at random, so the next one is any.
+            let next = routes.range(session..).chain(&*routes).map(|(next, _)| *next).next();
+            routes.remove(&next.expect("the map is full"));
+        }
+        routes.insert(session, owner);
+    }
+
+    pub(super) fn invalidate_route(&self, session: SessionId) {
+        self.routes().remove(&session);
+    }
+}
+
+impl<'a> OwnerLookup<'a> {
+    pub fn new(node: &'a Node, relay: &'a Relay, session: SessionId) -> Self {
+        let (failing_since, reached, backoff, retried_unknown_session, has_lost_response) =
+            Default::default();
+        Self {
+            node,
+            relay,
+            session,
+            failing_since,
+            reached,
+            backoff,
+            retried_unknown_session,
+            has_lost_response,
+        }
+    }
+
+    /// Whether an earlier try may have been carried out.
+    pub fn has_lost_response(&self) -> bool {
+        self.has_lost_response
+    }
+
+    /// Whom to ask. A session whose owner is gone is taken up here.
+    pub async fn owner(&self) -> Result<Owner, RelayError> {
+        let Self { node, relay, session, .. } = *self;
+        // What a draining node still has of its sessions is outdated: they go on elsewhere.
+        if relay.is_draining() {
+            return Err(RelayError::Local(OpenError::Draining.into()));
+        }
+        if node.inner.index.get(session).is_some() {
+            return Ok(Owner::ThisNode);
+        }
+        if let Some(owner) = relay.routes().get(&session) {
+            return Ok(Owner::Peer(*owner));
+        }
+        let owner = Box::pin(race(self.find_in_store(), self.delayed_broadcast_find())).await?;
+        if let Owner::Peer(owner) = owner {
+            relay.cache_route(session, owner);
+        }
+        Ok(owner)
+    }
+
+    async fn find_in_store(&self) -> Result<Owner, RelayError> {
+        let Self { node, session, .. } = *self;
+        if let Ok(Some(_)) = node.inner.directory.send(GetEvictedStatus(session)).await {
+            return Ok(Owner::ThisNode);
+        }
+        let mut queried = BTreeSet::new();
+        loop {
+            let error = match node.find_or_restore(session).await {
+                Ok(_) => return Ok(Owner::ThisNode),
+                Err(NodeError::OwnedElsewhere { owner, .. }) => return self.peer_at(owner).await,
+                Err(error @ NodeError::Store(_)) => {
+                    return self.broadcast_find().await?.ok_or(RelayError::Local(error));
+                }
+                Err(error @ NodeError::UnknownSession(_)) => error,
+                Err(error) => return Err(RelayError::Local(error)),
+            };
+            // The store has the last word: while the others were asked, one more node may have come back.
+            let queried_before = queried.len();
+            queried.extend(self.relay.other_nodes().iter().map(|peer| peer.key));
+            if queried.len() == queried_before {
+                return Err(RelayError::Local(error));
+            }
+            if let Some(owner) = self.broadcast_find().await? {
+                return Ok(owner);
+            }
+        }
+    }
+
+    async fn peer_at(&self, owner: NodeAddress) -> Result<Owner, RelayError> {
+        let find = || self.relay.store.health.find_peer(|peer| peer.address == owner);
+        // After a failure, the key that is known may be that of an earlier run.
+        if find().is_none() || self.failing_since.is_some() {
+            self.relay.refresh_peers().await;
+        }
+        find()
+            .map(Owner::Peer)
+            .ok_or(RelayError::Local(NodeError::OwnedElsewhere { session: self.session, owner }))
+    }
+
+    /// Resolves only if another node has the session.
+    async fn delayed_broadcast_find(&self) -> Result<Owner, RelayError> {
+        self.relay.clock().sleep(BROADCAST_DELAY).await;
+        match self.broadcast_find().await {
+            Ok(Some(owner)) => Ok(owner),
+            Ok(None) | Err(_) => pending().await,
+        }
+    }
+
+    /// The first node that says that it has the session; none if all say that they have not.
+    async fn broadcast_find(&self) -> Result<Option<Owner>, RelayError> {
+        let Self { node, relay, session, .. } = *self;
+        let find = async |peer| {
+            node.request_peer(relay, peer, Operation::Find(session)).await.map(|_| peer)
+        };
+        let mut requests: FuturesUnordered<_> =
+            relay.other_nodes().iter().filter_map(Peer::contact).map(find).collect();
+        let mut found = Ok(None);
+        while let Some(response) = requests.next().await {
+            match response {
+                Ok(owner) => return Ok(Some(Owner::Peer(owner))),
+                Err(RelayError::Local(_) | RelayError::Remote(..)) => {}
+                // The request itself has not gone anywhere.
+                Err(RelayError::NoResponse(peer)) => {
+                    found = Err(RelayError::NotSent(peer, LinkError::Closed))
+                }
+                Err(unreachable @ RelayError::NotSent(..)) => found = Err(unreachable),
+            }
+        }
+        found
+    }
+
+    /// Resolves when it is time for the next try. Tries go on for a lease, by when a dead owner has lost its own.
+    ///
+    /// # Errors
+    /// There is no next try, and this is what the client is told.
+    pub async fn retry_after(&mut self, failure: RelayError) -> Result<(), NodeError> {
+        let Self { relay, session, .. } = *self;
+        self.has_lost_response |= matches!(failure, RelayError::NoResponse(_));
+        if let RelayError::Remote(peer, _) | RelayError::NoResponse(peer) = failure
+            && self.reached.insert(peer.key)
+        {
+            (self.failing_since, self.backoff) = (None, Duration::ZERO);
+        }
+        let error = match failure {
+            RelayError::Local(error) if error.has_moved() && !self.owner_lacks_links(&error) => {
+                error
+            }
+            RelayError::Local(error) if error.is_lease_expired() && self.may_recover_soon() => {
+                error
+            }
+            RelayError::Local(error) => return Err(error),
+            // Its successor may be this node.
+            RelayError::Remote(_, error) if error.is_lease_expired() => error,
+            RelayError::Remote(_, NodeError::UnknownSession(_))
+                if !self.retried_unknown_session =>
+            {
+                self.retried_unknown_session = true;
+                relay.invalidate_route(session);
+                return Ok(());
+            }
+            RelayError::Remote(peer, NodeError::RelayFailed)
+            | RelayError::NotSent(peer, LinkError::TooLong) => {
+                return Err(NodeError::OwnedElsewhere { session, owner: peer.address });
+            }
+            RelayError::Remote(_, error) if !error.has_moved() && !error.is_draining() => {
+                return Err(error);
+            }
+            RelayError::Remote(peer, _)
+            | RelayError::NotSent(peer, _)
+            | RelayError::NoResponse(peer) => NodeError::Unreachable { owner: peer.address },
+        };
+        relay.invalidate_route(session);
+        let (now, lease) = (relay.clock().now(), relay.link_context.lease);
+        if now.since(*self.failing_since.get_or_insert(now)) >= lease + lease / 10 {
+            return Err(error);
+        }
+        if !self.backoff.is_zero() {
+            relay.clock().sleep(self.backoff).await;
+        }
+        self.backoff = (2 * self.backoff).max(INITIAL_BACKOFF).min(lease / 10);
+        Ok(())
+    }
+
+    /// Whether this node's lease expired only recently, as after a pause. During a longer outage requests fail at once.
+    fn may_recover_soon(&self) -> bool {
+        let outdated = self.node.outdated_ms().unwrap_or_default();
+        Duration::from_millis(outdated.into()) < self.relay.link_context.lease
+    }
+
+    /// Whether the owner is of the version before links. Its clients have to go there themselves.
+    fn owner_lacks_links(&self, error: &NodeError) -> bool {
+        let NodeError::OwnedElsewhere { owner, .. } = error else { return false };
+        self.relay.other_nodes().iter().any(|peer| peer.address == *owner && peer.key.is_none())
+    }
+}

@@ -1,0 +1,157 @@
+//! Answers other nodes, from the sessions of this one alone.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::ids::{PublicKey, SessionId};
+use crate::node::messages::{GetCapacity, GetEvictedStatus, RefreshPeers};
+use crate::node::relay::Relay;
+use crate::node::relay::streams::FrameSource;
+use crate::node::{Node, OpenedSession};
+use crate::policy::access::Permission;
+use crate::runtime::event::Event;
+use crate::runtime::links::ByteStream;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::storage::Contact;
+use crate::runtime::tasks::race;
+use crate::session::messages::OpenError;
+use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
+use crate::swarm::connection::LinkError;
+use crate::swarm::message::{Operation, Query, Reply, Request, Response};
+use crate::swarm::node_error::NodeError;
+use crate::swarm::responder::{CloseReason, Responder, serve_calls};
+
+/// A peer whose key is not known waits so long before the leases are read for it. One reading then serves all who have
+/// come meanwhile, so strangers cannot keep the store busy.
+const UNKNOWN_PEER_DELAY: Duration = Duration::from_millis(10);
+
+impl Relay {
+    /// Has the leases read again, for a node that is not among them.
+    pub(super) async fn refresh_for_unknown_peer(&self) {
+        let since = self.clock().now();
+        self.clock().sleep(UNKNOWN_PEER_DELAY).await;
+        self.clock()
+            .timeout(self.link_context.lease, self.store.address.send(RefreshPeers { since }))
+            .await;
+    }
+
+    /// The node whose lease shows this key.
+    async fn peer_with_key(&self, key: PublicKey) -> Option<Contact> {
+        let find = || self.store.health.find_peer(|peer| peer.key == Some(key));
+        if find().is_none() {
+            self.refresh_for_unknown_peer().await;
+        }
+        find()
+    }
+}
+
+impl Node {
+    /// Answers what comes over a connection from whoever has proven to hold `key`, until the connection ends. It ends
+    /// before anything is read if no lease shows that key.
+    pub async fn serve_link(&self, stream: Box<dyn ByteStream>, key: PublicKey) {
+        let Some(relay) = self.inner.relay.as_ref().filter(|it| !it.closing.has_started()) else {
+            return;
+        };
+        let _guard = relay.closing.guard();
+        let Some(peer) = relay.peer_with_key(key).await else {
+            return relay.link_context.record_disconnect(None, &LinkError::UnknownKey);
+        };
+        let handler = |Request { caller, hops, at_least, operation }, responder| {
+            let (node, relay) =
+                (Self { caller, hops, at_least, ..self.clone() }, Arc::clone(relay));
+            actix_rt::spawn(async move { node.serve_call(&relay, operation, responder).await });
+        };
+        let error =
+            serve_calls(&relay.link_context, stream, relay.closing.started(), handler).await;
+        relay.link_context.record_disconnect(Some(peer.address.socket), &error);
+    }
+
+    async fn serve_call(&self, relay: &Relay, operation: Operation, responder: Responder) {
+        let mut stream = None;
+        let serve = async {
+            responder.reply(self.execute(relay, operation, &mut stream).await).await;
+            send_frames(stream.as_mut()?, &responder).await;
+            pending().await
+        };
+        let reason = race(async { Some(responder.closed().await) }, serve).await;
+        if let (Some(CloseReason::Disconnected), Some(frames)) = (reason, stream) {
+            frames.interrupt();
+        }
+    }
+
+    /// Gives the first reply to a task, and puts into `followed` the frames that are to come after it.
+    async fn execute(
+        &self,
+        relay: &Relay,
+        operation: Operation,
+        stream: &mut Option<FrameReceiver>,
+    ) -> Reply {
+        if relay.is_draining() {
+            return Err(OpenError::Draining.into());
+        }
+        match operation {
+            Operation::Query(session, query) => self.serve_query(relay, session, query).await,
+            Operation::Subscribe(subscription) => {
+                let handle = self.find_at_version(subscription.session).await?;
+                let (subscriber, frames) = self.subscriber_channel(&ClientSocket::remote())?;
+                self.attach(FrameSource::Local(handle), subscription, subscriber).await?;
+                *stream = Some(frames);
+                Ok(Response::Session(subscription.session))
+            }
+            Operation::Open { record, warnings } => {
+                let OpenedSession { session, frames } =
+                    Box::pin(self.open_for_peer(record, warnings)).await?;
+                *stream = frames;
+                Ok(Response::Session(session))
+            }
+            Operation::TakeOver(session) => {
+                self.find_or_restore(session).await.map(|_| Response::Session(session))
+            }
+            Operation::Find(session) => {
+                let is_evicted =
+                    self.inner.directory.send(GetEvictedStatus(session)).await?.is_some();
+                let is_local = is_evicted || self.inner.index.get(session).is_some();
+                if is_local {
+                    Ok(Response::Session(session))
+                } else {
+                    Err(NodeError::UnknownSession(session))
+                }
+            }
+            Operation::List(limit) => self.list_local(limit).await.map(Response::Sessions),
+            Operation::Identify => Ok(Response::Identity(relay.sign_identity())),
+            Operation::Validator(session, request) => relay
+                .call_local_validator(session, request)
+                .await
+                .map(Response::Validator)
+                .ok_or(NodeError::RelayFailed),
+            Operation::GetCapacity => {
+                Ok(Response::FreeCapacity(self.inner.directory.send(GetCapacity).await?))
+            }
+        }
+    }
+
+    async fn serve_query(&self, relay: &Relay, session: SessionId, query: Query) -> Reply {
+        let environment = &self.inner.environment;
+        environment.recorder.record(Event::Relayed { session, hops: self.hops });
+        if environment.has_seeded_bug(SeededBug::RelaysTwice) {
+            return Box::pin(self.query(session, query)).await;
+        }
+        let is_read_only = query.required_permission() == Permission::Read;
+        let reply = self.query_local(session, query).await;
+        // The session may have said that it has ended, but it goes on elsewhere.
+        if is_read_only && relay.is_draining() { Err(OpenError::Draining.into()) } else { reply }
+    }
+}
+
+/// Sends a batch whenever the asker has room for one.
+async fn send_frames(frames: &mut FrameReceiver, responder: &Responder) {
+    let mut next = frames.initial_batch().await;
+    while let Some(batch) = next {
+        responder.reply(Ok(Response::Frames(batch.frames().cloned().collect()))).await;
+        drop(batch);
+        responder.wait_for_credit().await;
+        next = frames.next().await;
+    }
+    responder.reply(Err(NodeError::Stopped)).await;
+}

@@ -1,0 +1,232 @@
+//! Has a session for which this node has no room opened, or taken up, by the node that has most.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use serde_bytes::ByteBuf;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use weir_solver::Solver;
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{LinearSystem, SolverExt};
+
+use crate::ids::SessionId;
+use crate::node::messages::{
+    CapacityShortfall, OpenFailure, OpenSession, ReleaseSession, RestoreError,
+};
+use crate::node::relay::streams::FrameSource;
+use crate::node::relay::{Relay, RelayError};
+use crate::node::{NewSession, Node, OpenedSession};
+use crate::policy::admission::Overload;
+use crate::policy::epochs::EpochHistory;
+use crate::protocol::record::{Checkpoint, SessionRecord};
+use crate::protocol::warning::Warning;
+use crate::runtime::storage::{Contact, NodeAddress, Peer};
+use crate::session::messages::OpenError;
+use crate::session::prepared::PreparedSession;
+use crate::stream::frame_channel::ClientSocket;
+use crate::swarm::message::{Operation, Response, Subscription};
+use crate::swarm::node_error::NodeError;
+
+/// Of the new sessions that are on their way to other nodes: 256 MiB. Each is held twice while it is written.
+const MAX_TRANSIT_KIB: u32 = 256 << 10;
+
+/// Memory for new sessions that wait for another node. They count neither as bodies nor as sessions here.
+pub(super) struct TransitBudget(Semaphore);
+
+impl Default for TransitBudget {
+    fn default() -> Self {
+        Self(Semaphore::new(MAX_TRANSIT_KIB as usize))
+    }
+}
+
+impl TransitBudget {
+    /// None if too much is under way. A session that is larger than the limit goes alone.
+    fn reserve(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
+        let kib = bytes.div_ceil(1_024).min(MAX_TRANSIT_KIB.into());
+        self.0.try_acquire_many(kib as u32).ok()
+    }
+}
+
+impl Node {
+    /// Has another node open what this one has refused. What was relayed is not relayed again.
+    ///
+    /// # Errors
+    /// The refusal of this node, if no other one has room or too much is in [`TransitBudget`].
+    pub(in crate::node) async fn open_on_peer(
+        &self,
+        failure: OpenFailure,
+    ) -> Result<SessionId, NodeError> {
+        let OpenFailure { error, request } = failure;
+        let (Some(relay), OpenError::Overloaded(overload), Some(request), 0) =
+            (&self.inner.relay, error, request, self.hops)
+        else {
+            return Err(error.into());
+        };
+        let OpenSession { tenant, solver, stream, warnings, subscriber, checkpoint, .. } = *request;
+        // That copy was for the store of this node.
+        drop(checkpoint);
+        let _reserved = relay.transit_budget.reserve(solver.memory_bytes()).ok_or(error)?;
+        let peers = self.peers_with_capacity(relay, overload, solver.memory_bytes()).await;
+        if peers.is_empty() {
+            return Err(error.into());
+        }
+        let (is_attached, opened_at) = (subscriber.is_some(), relay.clock().wall());
+        let include_solution = stream.include_solution;
+        let encode = move || {
+            let (session, options) = (SessionId::from_bits(0), solver.options().clone());
+            let (epochs, checkpoint) = (EpochHistory::default(), original_checkpoint(*solver));
+            SessionRecord {
+                session,
+                tenant,
+                opened_at,
+                is_attached,
+                options,
+                stream,
+                epochs,
+                checkpoint,
+            }
+            .to_bytes()
+        };
+        let record =
+            self.inner.environment.spawn_blocking(encode).await.map_err(|_| NodeError::Stopped)?;
+        let record = Arc::new(ByteBuf::from(record));
+        for peer in peers {
+            let operation =
+                Operation::Open { record: Arc::clone(&record), warnings: warnings.clone() };
+            match self.call(relay, peer, operation).await {
+                Ok((Response::Session(session), call)) => {
+                    relay.cache_route(session, peer);
+                    if let Some(subscriber) = subscriber {
+                        let subscription = Subscription { session, include_solution, from: None };
+                        self.attach(FrameSource::Peer(call), subscription, subscriber).await?;
+                    }
+                    return Ok(session);
+                }
+                // It may be open there, and is not to be opened twice without its client knowing.
+                Ok(_) | Err(RelayError::NoResponse(_)) => {
+                    return Err(NodeError::Unreachable { owner: peer.address });
+                }
+                Err(RelayError::Local(_) | RelayError::Remote(..) | RelayError::NotSent(..)) => {}
+            }
+        }
+        Err(error.into())
+    }
+
+    /// Opens what another node has no room for.
+    pub(super) async fn open_for_peer(
+        &self,
+        record: Arc<ByteBuf>,
+        warnings: Vec<Warning>,
+    ) -> Result<OpenedSession, NodeError> {
+        let prepared =
+            self.inner.environment.spawn_blocking(move || prepare(&record, warnings)).await;
+        self.admit(prepared.ok().flatten().ok_or(NodeError::RelayFailed)?).await
+    }
+
+    /// Lets go of a session that was taken up and has no room here, if another node has. Tells where it is then.
+    pub(in crate::node) async fn hand_off(
+        &self,
+        session: SessionId,
+        shortfall: CapacityShortfall,
+    ) -> RestoreError {
+        let new_owner = self.find_new_owner(session, &shortfall).await;
+        new_owner.map_or(RestoreError::NoCapacity(shortfall), RestoreError::OwnedElsewhere)
+    }
+
+    async fn find_new_owner(
+        &self,
+        session: SessionId,
+        shortfall: &CapacityShortfall,
+    ) -> Option<NodeAddress> {
+        // Full nodes do not pass a session round.
+        let relay = self.inner.relay.as_ref().filter(|_| self.hops <= 1)?;
+        let peers =
+            self.peers_with_capacity(relay, shortfall.overload, shortfall.needed_bytes).await;
+        let best = peers.first()?.address;
+        relay.store.address.send(ReleaseSession(session)).await.ok()?;
+        for peer in peers {
+            let request = self.request_peer(relay, peer, Operation::TakeOver(session));
+            // One that cannot reach the store has room all the same.
+            match relay.clock().timeout(relay.link_context.lease, request).await {
+                Some(Err(RelayError::Remote(_, NodeError::Store(_)) | RelayError::NotSent(..))) => {
+                }
+                _ => return Some(peer.address),
+            }
+        }
+        // Whoever is asked for the session next takes it up.
+        Some(best)
+    }
+
+    /// The nodes that have room for a session. The first has most of what this node lacks.
+    async fn peers_with_capacity(
+        &self,
+        relay: &Relay,
+        overload: Overload,
+        needed_bytes: u64,
+    ) -> Vec<Contact> {
+        relay.refresh_peers().await;
+        let get_capacity =
+            async |peer| match self.request_peer(relay, peer, Operation::GetCapacity).await {
+                Ok(Response::FreeCapacity(capacity)) if capacity.fits(needed_bytes) => {
+                    Some((capacity, peer))
+                }
+                Ok(_) | Err(_) => None,
+            };
+        let requests: FuturesUnordered<_> =
+            relay.other_nodes().iter().filter_map(Peer::contact).map(get_capacity).collect();
+        let mut candidates = requests.filter_map(std::future::ready);
+        let Some(first) = candidates.next().await else { return vec![] };
+        // Once there is an offer, a silent node is not waited for.
+        let mut candidates: Vec<_> = candidates
+            .take_until(relay.clock().sleep(relay.link_context.lease / 10))
+            .collect()
+            .await;
+        candidates.push(first);
+        candidates.sort_by_key(|(capacity, peer)| {
+            (Reverse(capacity.rank(overload)), peer.address.socket)
+        });
+        candidates.into_iter().map(|(_, peer)| peer).collect()
+    }
+}
+
+/// The system and the guess as the client gave them. The matrix is not copied.
+fn original_checkpoint(mut solver: Solver) -> Checkpoint {
+    // The owner has to tell the client that its guess was replaced, and to count changes of `x` from it.
+    let x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
+    let (matrix, rhs) = solver.into_parts();
+    let (version, accepted, reports) = Default::default();
+    Checkpoint { matrix, rhs, x, version, accepted, reports }
+}
+
+/// None only if the two nodes do not agree on what can be solved: the asker has prepared the same session.
+fn prepare(record: &[u8], warnings: Vec<Warning>) -> Option<NewSession> {
+    let record = SessionRecord::from_bytes(SessionId::from_bits(0), record).ok()?;
+    let SessionRecord { is_attached, options, stream, checkpoint, .. } = record;
+    let system = LinearSystem::new(checkpoint.matrix, checkpoint.rhs).ok()?;
+    let guess = Some(checkpoint.x).filter(|x| x.iter().any(|value| *value != 0.0));
+    let analysis = Analysis::new(&system);
+    let PreparedSession { solver, stream, .. } =
+        PreparedSession::new(system, analysis, guess, options, stream).ok()?;
+    Some(NewSession {
+        solver,
+        stream,
+        warnings,
+        subscriber: is_attached.then(ClientSocket::remote),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transit_budget_is_shared_and_oversized_session_takes_all() {
+        let budget = TransitBudget::default();
+        let permits = [100 << 20; 3].map(|bytes| budget.reserve(bytes));
+        assert!(matches!(permits, [Some(_), Some(_), None]));
+        drop(permits);
+        assert!(matches!([1 << 40, 1].map(|bytes| budget.reserve(bytes)), [Some(_), None]));
+    }
+}

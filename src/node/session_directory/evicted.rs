@@ -1,0 +1,277 @@
+//! Sessions that are in the store alone, those on their way there, and those on their way back.
+//!
+//! The first request for a parked session fetches it from the store. All later requests wait for that one fetch.
+
+use actix::{AsyncContext, Context, Handler, MessageResult};
+use tokio::sync::oneshot;
+
+use crate::ids::SessionId;
+use crate::node::messages::{
+    CapacityShortfall, DeleteOutcome, GetEvictedStatus, RegisterEvicted, RestoreAbandoned,
+    RestoreClaim, RestoreError, RestoreFailed, SessionLookup, SessionTakenOver, TransitReceiver,
+};
+use crate::node::session_directory::{Entry, SessionDirectory};
+use crate::policy::admission::Overload;
+use crate::protocol::status::SessionStatus;
+use crate::runtime::event::{Event, RemovalReason};
+use crate::runtime::moment::Moment;
+use crate::session::messages::{DeleteStored, Evict, EvictedSession, SessionIdleChanged};
+
+/// A session that is in the store alone.
+pub struct EvictedEntry {
+    /// When it left; none for one that has not been here since the node started.
+    status: Option<Box<SessionStatus>>,
+    /// None for one that may be another node's, or nobody's.
+    expires: Option<Moment>,
+    /// Somebody fetches it, and these wait for it.
+    restore_waiters: Option<Waiters>,
+    /// Why it has left, or what came of the last try to fetch it.
+    shortfall: Option<CapacityShortfall>,
+}
+
+/// Who waits until a session has come to where it goes.
+#[derive(Default)]
+pub struct Waiters(Vec<oneshot::Sender<Result<(), RestoreError>>>);
+
+impl Waiters {
+    /// One more.
+    pub fn add(&mut self) -> TransitReceiver {
+        // Who has gone meanwhile needs no place.
+        self.0.retain(|waiter| !waiter.is_closed());
+        let (waiter, done) = oneshot::channel();
+        self.0.push(waiter);
+        done
+    }
+
+    fn notify(self, outcome: &Result<(), RestoreError>) {
+        for waiter in self.0 {
+            let _ = waiter.send(outcome.clone());
+        }
+    }
+}
+
+impl SessionDirectory {
+    /// Tells the idle session that holds most to leave for the store.
+    pub(super) fn evict_largest_idle(&mut self) {
+        let idle = self.sessions.values_mut().filter(|entry| entry.is_evictable());
+        if let Some(largest) = idle.max_by_key(|entry| (entry.memory_bytes, entry.open_order)) {
+            largest.eviction_waiters = Some(Waiters::default());
+            largest.handle.evict.do_send(Evict);
+            let session = largest.handle.session;
+            self.update_index(session);
+        }
+    }
+
+    /// A session has left for the store.
+    pub(super) fn on_evicted(&mut self, session: SessionId, evicted: EvictedSession) {
+        let Some(entry) = self.sessions.get_mut(&session) else { return };
+        let waiters = entry.eviction_waiters.take().unwrap_or_default();
+        let Entry { stopped_at_bytes, is_deleted, .. } = *entry;
+        let memory_bytes = (evicted.status.memory_usage_mb * 1e6) as u64;
+        self.environment.recorder.record(Event::SessionEvicted { session, memory_bytes });
+        self.remove_entry(session);
+        if is_deleted {
+            // It had left by itself when it was told.
+            return self
+                .delete_stored
+                .iter()
+                .for_each(|store| store.do_send(DeleteStored(session)));
+        }
+        let EvictedSession { status, expires_after } = evicted;
+        let expires = self.environment.clock.now().after(expires_after);
+        // It is not read again before a node has room for what it had grown to.
+        let shortfall = stopped_at_bytes.map(|needed_bytes| {
+            let limit_bytes = self.capacity.max_memory_bytes;
+            let free_bytes = limit_bytes.saturating_sub(self.memory_bytes);
+            let overload = Overload::Memory { needed_bytes, free_bytes, limit_bytes };
+            CapacityShortfall { tenant: status.tenant.clone(), needed_bytes, overload }
+        });
+        let status = Some(Box::new(status));
+        self.evicted.insert(
+            session,
+            EvictedEntry { status, expires: Some(expires), restore_waiters: None, shortfall },
+        );
+        waiters.notify(&Ok(()));
+    }
+
+    /// Another node goes on with a session. What a worker still has of it is free within moments.
+    pub(super) fn on_moved(&mut self, session: SessionId) {
+        let waiters =
+            self.sessions.get_mut(&session).and_then(|entry| entry.eviction_waiters.take());
+        self.remove_entry(session);
+        waiters.unwrap_or_default().notify(&Ok(()));
+    }
+
+    /// A session that was to leave stays, or has ended.
+    pub(super) fn on_eviction_aborted(&mut self, session: SessionId) {
+        if let Some(waiters) =
+            self.sessions.get_mut(&session).and_then(|entry| entry.eviction_waiters.take())
+        {
+            self.update_index(session);
+            waiters.notify(&Ok(()));
+        }
+    }
+
+    pub(super) fn find_evicted(
+        &mut self,
+        session: SessionId,
+        ctx: &mut Context<Self>,
+    ) -> SessionLookup {
+        if self.release_all.is_some() && !self.is_draining && !self.unreadable.contains(&session) {
+            // It may be there, though it never was here.
+            let unknown = || EvictedEntry {
+                status: None,
+                expires: None,
+                restore_waiters: None,
+                shortfall: None,
+            };
+            self.evicted.entry(session).or_insert_with(unknown);
+        }
+        let may_be_elsewhere = self.release_all.is_some() && self.is_draining;
+        let Some(evicted) = self.evicted.get_mut(&session) else {
+            return if may_be_elsewhere {
+                SessionLookup::Draining
+            } else {
+                SessionLookup::NotFound
+            };
+        };
+        let is_new = evicted.restore_waiters.is_none();
+        let claim = is_new.then(|| {
+            RestoreClaim::new(session, evicted.shortfall.take(), ctx.address().recipient())
+        });
+        let done = evicted.restore_waiters.get_or_insert_default().add();
+        SessionLookup::InTransit { done, claim }
+    }
+
+    pub(super) fn delete_evicted(&mut self, session: SessionId) -> DeleteOutcome {
+        match self.evicted.get_mut(&session) {
+            None => DeleteOutcome::NotFound,
+            Some(EvictedEntry { restore_waiters: Some(waiters), .. }) => {
+                DeleteOutcome::InTransit(waiters.add())
+            }
+            Some(EvictedEntry { restore_waiters: None, .. }) => {
+                self.remove_evicted(session, RemovalReason::Deleted);
+                DeleteOutcome::Deleted
+            }
+        }
+    }
+
+    /// Nothing of it is kept any more.
+    fn remove_evicted(&mut self, session: SessionId, cause: RemovalReason) {
+        self.evicted.remove(&session);
+        if let Some(store) = &self.delete_stored {
+            store.do_send(DeleteStored(session));
+        }
+        self.environment.recorder.record(Event::SessionRemoved { session, cause });
+    }
+
+    pub(super) fn remove_expired_evicted(&mut self, now: Moment) {
+        self.evicted
+            .retain(|_, evicted| evicted.restore_waiters.is_some() || evicted.expires.is_some());
+        let is_expired = |evicted: &EvictedEntry| {
+            evicted.restore_waiters.is_none()
+                && evicted.expires.is_some_and(|expires| now >= expires)
+        };
+        let expired: Vec<SessionId> = self
+            .evicted
+            .iter()
+            .filter(|(_, evicted)| is_expired(evicted))
+            .map(|(&session, _)| session)
+            .collect();
+        for session in expired {
+            self.remove_evicted(session, RemovalReason::Expired);
+        }
+    }
+
+    /// Sessions that left, by name.
+    pub(super) fn evicted_statuses(&self) -> Vec<SessionStatus> {
+        self.evicted.values().filter_map(|evicted| evicted.status.as_deref().cloned()).collect()
+    }
+}
+
+impl Handler<SessionIdleChanged> for SessionDirectory {
+    type Result = ();
+
+    fn handle(&mut self, message: SessionIdleChanged, _: &mut Self::Context) {
+        let SessionIdleChanged { session, is_idle } = message;
+        let Some(entry) = self.sessions.get_mut(&session) else { return };
+        entry.is_idle = is_idle;
+        if !is_idle {
+            self.on_eviction_aborted(session);
+        }
+        self.enforce_memory_limit();
+        self.admit_queued();
+    }
+}
+
+impl Handler<SessionTakenOver> for SessionDirectory {
+    type Result = ();
+
+    fn handle(&mut self, SessionTakenOver(session): SessionTakenOver, _: &mut Self::Context) {
+        // Who fetches it just now hears where it is.
+        if self.evicted.get(&session).is_some_and(|evicted| evicted.restore_waiters.is_none()) {
+            self.evicted.remove(&session);
+        }
+    }
+}
+
+impl Handler<GetEvictedStatus> for SessionDirectory {
+    type Result = MessageResult<GetEvictedStatus>;
+
+    fn handle(&mut self, message: GetEvictedStatus, _: &mut Self::Context) -> Self::Result {
+        MessageResult(self.evicted.get(&message.0).and_then(|evicted| evicted.status.clone()))
+    }
+}
+
+impl Handler<RegisterEvicted> for SessionDirectory {
+    type Result = ();
+
+    fn handle(&mut self, message: RegisterEvicted, _: &mut Self::Context) {
+        let RegisterEvicted { session, expires_after } = message;
+        let expires = self.environment.clock.now().after(expires_after);
+        let evicted = EvictedEntry {
+            status: None,
+            expires: Some(expires),
+            restore_waiters: None,
+            shortfall: None,
+        };
+        self.evicted.insert(session, evicted);
+    }
+}
+
+impl Handler<RestoreAbandoned> for SessionDirectory {
+    type Result = ();
+
+    fn handle(&mut self, RestoreAbandoned(session): RestoreAbandoned, _: &mut Self::Context) {
+        if let Some(evicted) = self.evicted.get_mut(&session) {
+            // Those who wait hear that nobody answers, and ask again.
+            evicted.restore_waiters = None;
+        }
+    }
+}
+
+impl Handler<RestoreFailed> for SessionDirectory {
+    type Result = ();
+
+    fn handle(&mut self, message: RestoreFailed, _: &mut Self::Context) {
+        let RestoreFailed { session, error } = message;
+        let Some(evicted) = self.evicted.get_mut(&session) else { return };
+        let waiters = evicted.restore_waiters.take();
+        match &error {
+            RestoreError::NoCapacity(shortfall) => evicted.shortfall = Some(shortfall.clone()),
+            RestoreError::Rejected(_) | RestoreError::Store(_) => {}
+            RestoreError::Expired => self.remove_evicted(session, RemovalReason::Expired),
+            // What is kept of it is left as it is.
+            RestoreError::Unreadable(_) => {
+                self.evicted.remove(&session);
+                self.unreadable.extend(self.release_all.as_ref().map(|_| session));
+            }
+            RestoreError::Missing | RestoreError::OwnedElsewhere(_) => {
+                drop(self.evicted.remove(&session))
+            }
+        }
+        if let Some(waiters) = waiters {
+            waiters.notify(&Err(error));
+        }
+    }
+}

@@ -1,0 +1,449 @@
+//! Which updates of costs were accepted already: the same pair of sender and name counts once. Owns how
+//! long names are remembered, and what is still known of those that are not.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use weir_solver::advanced::Edit;
+use weir_solver::{Change, Update};
+
+use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
+
+/// Numbered updates that are remembered in all, the newest. Of older ones it is known that they are old.
+const MAX_SEQUENCES: usize = 65_536;
+/// At least so many ids are remembered, and at most about twice as many.
+pub const MIN_IDS: usize = 1 << 19;
+/// Each of them for at least so long.
+pub const MIN_ID_RETENTION: Duration = Duration::from_secs(10);
+/// Senders of whom it is remembered up to which number or time they were heard, for as long as the session lives.
+/// Numbers and times of more senders are refused: they may have counted before.
+const MAX_SENDERS: usize = 1 << 20;
+
+/// The names of updates that a session has accepted.
+///
+/// The last 65,536 numbers, at most about 200 bytes each, and the last 524,288 ids and more, about 50 bytes each. Of what
+/// is forgotten, the largest number and the latest time are kept for each sender: an update that is not later is never
+/// accepted again. An id without a time would be, so new ids are refused where they come faster than they can be
+/// remembered.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct IdempotencyTable {
+    ids: RecentIds,
+    /// When the first of the newer half came, as far as is known, by the node's clock.
+    newer_since: Option<Duration>,
+    senders: BTreeMap<Arc<str>, SenderState>,
+    order: VecDeque<(Arc<str>, u64)>,
+    /// Senders of whom something was forgotten.
+    senders_with_watermark: usize,
+}
+
+/// The ids of all senders. The older half is forgotten as a whole.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct RecentIds {
+    newer: IdGeneration,
+    older: IdGeneration,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct IdGeneration {
+    /// By a digest of sender and id.
+    applied: BTreeMap<u128, AppliedUpdate>,
+    /// The latest time that a sender has given, as [`UpdateSource::sent_at`].
+    latest: BTreeMap<Box<str>, i64>,
+}
+
+/// What is remembered of one sender, beside his ids.
+#[derive(Debug, Clone, Default, PartialEq)]
+struct SenderState {
+    sequences: BTreeMap<u64, AppliedUpdate>,
+    watermark: Watermark,
+}
+
+/// An update that has counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppliedUpdate {
+    pub version: SystemVersion,
+    /// Tells it from another update of the same name.
+    content_digest: u64,
+}
+
+/// Up to where it is not known any more which updates of a sender have counted.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watermark {
+    pub sequence: Option<u64>,
+    /// By the sender's own clock, as [`UpdateSource::sent_at`].
+    pub sent_at: Option<i64>,
+}
+
+/// What is known of an update before it is applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyStatus {
+    New,
+    /// It has counted since this version.
+    Duplicate(SystemVersion),
+    /// Another update of this name has counted since this version.
+    Conflict(SystemVersion),
+    /// It is not later than this, up to which nothing is remembered.
+    TooOld(Watermark),
+}
+
+impl AppliedUpdate {
+    /// O(edits).
+    pub fn new(update: &Update, version: SystemVersion) -> Self {
+        Self { version, content_digest: digest(update) }
+    }
+}
+
+/// The same for equal deltas, on every machine.
+pub fn digest(update: &Update) -> u64 {
+    let mut hasher = blake3::Hasher::new();
+    for Edit { position, change, old_value } in update.rhs() {
+        hasher.update(b"b").update(&(position.row as u64).to_le_bytes());
+        hash_values(&mut hasher, *change, *old_value);
+    }
+    for Edit { position, change, old_value } in update.entries() {
+        hasher.update(b"A").update(&(position.row as u64).to_le_bytes());
+        hasher.update(&(position.col as u64).to_le_bytes());
+        hash_values(&mut hasher, *change, *old_value);
+    }
+    let mut digest = [0; 8];
+    hasher.finalize_xof().fill(&mut digest);
+    u64::from_le_bytes(digest)
+}
+
+fn hash_values(hasher: &mut blake3::Hasher, change: Change, old_value: Option<f64>) {
+    match change {
+        Change::Set(value) => hasher.update(b"=").update(&value.to_le_bytes()),
+        Change::Add(value) => hasher.update(b"+").update(&value.to_le_bytes()),
+    };
+    if let Some(old_value) = old_value {
+        hasher.update(b"?").update(&old_value.to_le_bytes());
+    }
+}
+
+impl RecentIds {
+    fn get(&self, id: u128) -> Option<AppliedUpdate> {
+        let Self { newer, older } = self;
+        newer.applied.get(&id).or_else(|| older.applied.get(&id)).copied()
+    }
+
+    fn len(&self) -> usize {
+        self.newer.applied.len() + self.older.applied.len()
+    }
+}
+
+/// The same for an equal sender and id, on every machine.
+pub fn id_digest(node: &str, id: &str) -> u128 {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&(node.len() as u64).to_le_bytes()).update(node.as_bytes()).update(id.as_bytes());
+    let mut digest = [0; 16];
+    hasher.finalize_xof().fill(&mut digest);
+    u128::from_le_bytes(digest)
+}
+
+impl IdempotencyTable {
+    /// O(edits + log of what is remembered).
+    pub fn lookup(&self, source: &UpdateSource, update: &Update) -> KeyStatus {
+        let UpdateSource { node, key, sent_at } = source;
+        let sender = self.senders.get(node.as_str());
+        let watermark = match sender {
+            Some(sender) => sender.watermark,
+            // He may have been forgotten himself.
+            None if self.senders_with_watermark >= MAX_SENDERS => Watermark::MAX,
+            None => Watermark::default(),
+        };
+        let (applied, is_too_old) = match key {
+            UpdateKey::Sequence(sequence) => (
+                sender.and_then(|sender| sender.sequences.get(sequence)).copied(),
+                Some(*sequence) <= watermark.sequence,
+            ),
+            UpdateKey::Id(id) => (
+                self.ids.get(id_digest(node, id)),
+                sent_at.is_some() && *sent_at <= watermark.sent_at,
+            ),
+        };
+        match applied {
+            Some(AppliedUpdate { version, content_digest }) if content_digest == digest(update) => {
+                KeyStatus::Duplicate(version)
+            }
+            Some(AppliedUpdate { version, .. }) => KeyStatus::Conflict(version),
+            None if is_too_old => KeyStatus::TooOld(watermark),
+            None => KeyStatus::New,
+        }
+    }
+
+    /// Whether the name of a new update can be remembered. Forgets the older half of the ids when the newer one is
+    /// full, unless some of it may have come just now.
+    pub fn try_reserve(&mut self, source: &UpdateSource, now: Duration) -> bool {
+        let since = *self.newer_since.get_or_insert(now);
+        if self.ids.newer.applied.len() < MIN_IDS || matches!(source.key, UpdateKey::Sequence(_)) {
+            return true;
+        }
+        let is_old = now.saturating_sub(since) >= MIN_ID_RETENTION;
+        if is_old {
+            self.rotate_ids();
+            self.newer_since = Some(now);
+        }
+        is_old
+    }
+
+    /// Remembers an update that was accepted. O(log of what is remembered).
+    pub fn insert(&mut self, source: UpdateSource, applied: AppliedUpdate) {
+        let UpdateSource { node, key, sent_at } = source;
+        match key {
+            UpdateKey::Sequence(sequence) => self.insert_sequence(&node, sequence, applied),
+            UpdateKey::Id(id) => {
+                let IdGeneration { applied: ids, latest } = &mut self.ids.newer;
+                ids.insert(id_digest(&node, &id), applied);
+                if let Some(sent_at) = sent_at {
+                    let latest = latest.entry(node.into()).or_insert(sent_at);
+                    *latest = sent_at.max(*latest);
+                }
+            }
+        }
+    }
+
+    fn insert_sequence(&mut self, node: &str, sequence: u64, applied: AppliedUpdate) {
+        let sender_name = match self.senders.get_key_value(node) {
+            Some((sender_name, _)) => Arc::clone(sender_name),
+            None => Arc::from(node),
+        };
+        let sender = self.senders.entry(Arc::clone(&sender_name)).or_default();
+        sender.sequences.insert(sequence, applied);
+        self.order.push_back((sender_name, sequence));
+        if self.order.len() > MAX_SEQUENCES
+            && let Some((node, oldest)) = self.order.pop_front()
+        {
+            if let Some(sender) = self.senders.get_mut(&node) {
+                sender.sequences.remove(&oldest);
+            }
+            self.advance_watermark(node, Watermark { sequence: Some(oldest), sent_at: None });
+        }
+    }
+
+    /// The older half goes, and the newer one takes its place.
+    fn rotate_ids(&mut self) {
+        let newer = std::mem::take(&mut self.ids.newer);
+        let older = std::mem::replace(&mut self.ids.older, newer);
+        for (node, latest) in older.latest {
+            self.advance_watermark(
+                node.into(),
+                Watermark { sequence: None, sent_at: Some(latest) },
+            );
+        }
+    }
+
+    fn advance_watermark(&mut self, node: Arc<str>, watermark: Watermark) {
+        let sender = self.senders.entry(Arc::clone(&node)).or_default();
+        self.senders_with_watermark += usize::from(sender.watermark == Watermark::default());
+        sender.watermark.sequence = sender.watermark.sequence.max(watermark.sequence);
+        sender.watermark.sent_at = sender.watermark.sent_at.max(watermark.sent_at);
+        if self.senders_with_watermark > MAX_SENDERS && sender.sequences.is_empty() {
+            self.senders_with_watermark -= 1;
+            self.senders.remove(&node);
+        }
+    }
+
+    pub fn ids(&self) -> &RecentIds {
+        &self.ids
+    }
+
+    /// The numbered updates that are remembered, oldest first: sender and number.
+    pub fn sequences(&self) -> impl Iterator<Item = (&str, u64, AppliedUpdate)> {
+        self.order.iter().filter_map(|(node, sequence)| {
+            let applied = *self.senders.get(node)?.sequences.get(sequence)?;
+            Some((&**node, *sequence, applied))
+        })
+    }
+
+    /// Senders of whom something is forgotten.
+    pub fn watermarks(&self) -> impl Iterator<Item = (&str, Watermark)> {
+        let all = self.senders.iter().map(|(node, sender)| (&**node, sender.watermark));
+        all.filter(|(_, watermarks)| *watermarks != Watermark::default())
+    }
+
+    /// Made again of [`sequences`](Self::sequences), [`forgotten`](Self::forgotten) and [`ids`](Self::ids).
+    pub fn from_parts<'a>(
+        sequences: impl IntoIterator<Item = (&'a str, u64, AppliedUpdate)>,
+        watermark: impl IntoIterator<Item = (&'a str, Watermark)>,
+        ids: RecentIds,
+    ) -> Self {
+        let mut table = Self { ids, ..Self::default() };
+        watermark
+            .into_iter()
+            .for_each(|(node, watermark)| table.advance_watermark(node.into(), watermark));
+        for (node, sequence, applied) in sequences {
+            table.insert_sequence(node, sequence, applied);
+        }
+        table
+    }
+
+    /// Bytes held, at about.
+    pub fn memory_bytes(&self) -> u64 {
+        const SEQUENCE_BYTES: usize = 200;
+        const ID_BYTES: usize = 50;
+        let senders =
+            self.senders_with_watermark + self.ids.newer.latest.len() + self.ids.older.latest.len();
+        ((self.order.len() + senders) * SEQUENCE_BYTES + self.ids.len() * ID_BYTES) as u64
+    }
+}
+
+impl Watermark {
+    /// No number and no time is later.
+    pub const MAX: Self = Self { sequence: Some(u64::MAX), sent_at: Some(i64::MAX) };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_sequence(sequence: u64) -> UpdateSource {
+        UpdateSource { node: "a".to_owned(), key: UpdateKey::Sequence(sequence), sent_at: None }
+    }
+
+    fn with_id(id: &str, sent_at: Option<i64>) -> UpdateSource {
+        UpdateSource { key: UpdateKey::Id(id.into()), sent_at, ..with_sequence(0) }
+    }
+
+    fn add_update(value: f64) -> Update {
+        let mut update = Update::default();
+        update.edit_rhs(3, Change::Add(value), None);
+        update
+    }
+
+    fn applied_at(version: u64) -> AppliedUpdate {
+        AppliedUpdate::new(&add_update(1.0), SystemVersion(version))
+    }
+
+    fn lookup(table: &IdempotencyTable, source: &UpdateSource) -> KeyStatus {
+        table.lookup(source, &add_update(1.0))
+    }
+
+    #[test]
+    fn keys_are_scoped_to_their_sender() {
+        let mut table = IdempotencyTable::default();
+        table.insert(with_sequence(7), applied_at(3));
+        assert_eq!(lookup(&table, &with_sequence(7)), KeyStatus::Duplicate(SystemVersion(3)));
+        assert_eq!(lookup(&table, &with_sequence(6)), KeyStatus::New);
+        let other = UpdateSource { node: "b".to_owned(), ..with_sequence(7) };
+        assert_eq!(lookup(&table, &other), KeyStatus::New);
+        assert_eq!(lookup(&table, &with_id("7", None)), KeyStatus::New);
+    }
+
+    #[test]
+    fn reused_key_with_different_content_conflicts() {
+        let mut table = IdempotencyTable::default();
+        table.insert(with_sequence(7), applied_at(3));
+        let conflict = KeyStatus::Conflict(SystemVersion(3));
+        assert_eq!(table.lookup(&with_sequence(7), &add_update(2.0)), conflict);
+        let mut set = Update::default();
+        set.edit_rhs(3, Change::Set(1.0), None);
+        assert_eq!(table.lookup(&with_sequence(7), &set), conflict);
+        assert_eq!(table.lookup(&with_sequence(7), &Update::default()), conflict);
+    }
+
+    fn restored(table: &IdempotencyTable) -> IdempotencyTable {
+        IdempotencyTable::from_parts(table.sequences(), table.watermarks(), table.ids().clone())
+    }
+
+    #[test]
+    fn expired_sequences_are_too_old() {
+        let mut table = IdempotencyTable::default();
+        let sent = MAX_SEQUENCES as u64 + 3;
+        (0..sent).for_each(|number| table.insert(with_sequence(number), applied_at(number)));
+        let watermark = Watermark { sequence: Some(2), sent_at: None };
+        for table in [&table, &restored(&table)] {
+            assert_eq!(table.watermarks().collect::<Vec<_>>(), [("a", watermark)]);
+            for number in 0..3 {
+                let too_old = KeyStatus::TooOld(watermark);
+                assert_eq!(lookup(table, &with_sequence(number)), too_old, "{number}");
+            }
+            for number in [3, 4, sent - 1] {
+                let applied = KeyStatus::Duplicate(SystemVersion(number));
+                assert_eq!(lookup(table, &with_sequence(number)), applied);
+            }
+            assert_eq!(lookup(table, &with_sequence(sent)), KeyStatus::New);
+        }
+    }
+
+    #[test]
+    fn ids_survive_a_storm_and_expire_by_timestamp() {
+        let mut table = IdempotencyTable::default();
+        let with_timestamp = |index: usize, sent_at: Option<i64>| UpdateSource {
+            node: format!("sender {}", index % 2),
+            ..with_id(&index.to_string(), sent_at)
+        };
+        let sent = |index: usize| {
+            with_timestamp(index, (!index.is_multiple_of(3)).then_some(index as i64))
+        };
+        let try_insert = |table: &mut IdempotencyTable, index: usize, now| {
+            let reserved = table.try_reserve(&sent(index), now);
+            if reserved {
+                table.insert(sent(index), applied_at(index as u64));
+            }
+            reserved
+        };
+        assert!((0..MIN_IDS).all(|index| try_insert(&mut table, index, Duration::from_secs(1))));
+        // The first may have come just now.
+        assert!(!try_insert(&mut table, MIN_IDS, Duration::from_secs(10)));
+        assert!(table.try_reserve(&with_sequence(1), Duration::from_secs(10)));
+        assert!((MIN_IDS..MIN_IDS + 10).all(|index| try_insert(
+            &mut table,
+            index,
+            Duration::from_secs(11)
+        )));
+        for table in [&table, &restored(&table)] {
+            for index in (0..MIN_IDS + 10).step_by(1_001) {
+                let applied = KeyStatus::Duplicate(SystemVersion(index as u64));
+                assert_eq!(lookup(table, &sent(index)), applied);
+                // Whoever sends it again may write another time.
+                assert_eq!(lookup(table, &with_timestamp(index, Some(i64::MAX))), applied);
+            }
+            assert_eq!(lookup(table, &with_timestamp(MIN_IDS + 10, Some(0))), KeyStatus::New);
+        }
+        assert!((MIN_IDS + 10..2 * MIN_IDS).all(|index| try_insert(
+            &mut table,
+            index,
+            Duration::from_secs(12)
+        )));
+        assert!(!try_insert(&mut table, 2 * MIN_IDS, Duration::from_secs(20)));
+        assert!(try_insert(&mut table, 2 * MIN_IDS, Duration::from_secs(21)));
+        let last = |parity: usize| {
+            (0..MIN_IDS).rev().find(|index| index % 2 == parity && !index.is_multiple_of(3))
+        };
+        for table in [&table, &restored(&table)] {
+            for index in [1, 2, 4, 5] {
+                let sent_at = last(index % 2).map(|index| index as i64);
+                let too_old = KeyStatus::TooOld(Watermark { sequence: None, sent_at });
+                assert_eq!(lookup(table, &sent(index)), too_old, "{index}");
+            }
+            assert_eq!(lookup(table, &sent(3)), KeyStatus::New);
+        }
+    }
+
+    #[test]
+    fn sender_limit_never_readmits_a_sequence() {
+        let mut table = IdempotencyTable::default();
+        let from = |node: String, sequence| UpdateSource { node, ..with_sequence(sequence) };
+        for index in 0..MAX_SENDERS + MAX_SEQUENCES + 1 {
+            table.insert(from(format!("sender {index}"), 1), applied_at(1));
+        }
+        assert_eq!(table.senders_with_watermark, MAX_SENDERS);
+        // However long ago, and whoever it was.
+        for index in (0..MAX_SENDERS).step_by(1_000) {
+            let too_old = KeyStatus::TooOld(Watermark { sequence: Some(1), sent_at: None });
+            assert_eq!(lookup(&table, &from(format!("sender {index}"), 1)), too_old, "{index}");
+        }
+        assert_ne!(lookup(&table, &from("another".to_owned(), 1)), KeyStatus::New);
+        // One who goes on sending is no exception.
+        let steady = |sequence| from("steady".to_owned(), sequence);
+        table.insert(steady(1), applied_at(1));
+        for index in 1..MAX_SEQUENCES {
+            table.insert(from(format!("other {index}"), 1), applied_at(1));
+        }
+        table.insert(steady(2), applied_at(1));
+        assert_ne!(lookup(&table, &steady(1)), KeyStatus::New);
+        assert_eq!(lookup(&table, &steady(3)), KeyStatus::New);
+    }
+}

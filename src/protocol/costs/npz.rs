@@ -1,0 +1,149 @@
+//! An update as an archive of NumPy arrays, for many edits at a time: `numpy.savez` writes it in a fraction of the
+//! time that JSON takes.
+
+use weir_formats::numpy::{Archive, NumpyError, to_indices, to_values};
+use weir_solver::{Change, Update};
+
+use crate::ids::{SessionId, UpdateSource};
+use crate::protocol::costs::update::Propagation;
+use crate::protocol::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
+use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::problem::{Problem, ProblemKind};
+
+const ARRAY_NAMES: [&str; 7] = [
+    "delta_indices",
+    "delta_values",
+    "rhs_indices",
+    "rhs_values",
+    "matrix_rows",
+    "matrix_cols",
+    "matrix_values",
+];
+
+impl CostUpdate {
+    /// Reads additions to `b` (`delta_indices`, `delta_values`), settings of `b` (`rhs_indices`, `rhs_values`) and
+    /// settings of entries of `A` (`matrix_rows`, `matrix_cols`, `matrix_values`); each of them may be absent.
+    ///
+    /// # Errors
+    /// A problem that names the array.
+    pub fn from_npz(
+        archive: &[u8],
+        session: SessionId,
+        source: Option<UpdateSource>,
+    ) -> Result<Self, Problem> {
+        let archive = Archive::open(archive).map_err(|error| malformed(&error))?;
+        let mut arrays = NpzReader { archive, errors: FieldErrors::default(), edits: 0 };
+        arrays.check_names();
+        let mut delta = Update::default();
+        let [indices] = arrays.read_indices(["delta_indices"], "delta_values");
+        let additions = indices.len();
+        for (index, value) in indices.into_iter().zip(arrays.read_values("delta_values")) {
+            delta.edit_rhs(index as usize, Change::Add(value), None);
+        }
+        let [indices] = arrays.read_indices(["rhs_indices"], "rhs_values");
+        for (index, value) in indices.into_iter().zip(arrays.read_values("rhs_values")) {
+            delta.edit_rhs(index as usize, Change::Set(value), None);
+        }
+        let [rows, cols] = arrays.read_indices(["matrix_rows", "matrix_cols"], "matrix_values");
+        let entries = rows.into_iter().zip(cols).zip(arrays.read_values("matrix_values"));
+        for ((row, col), value) in entries {
+            delta.edit_entry(row as usize, col as usize, Change::Set(value), None);
+        }
+        if !arrays.errors.is_empty() {
+            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &arrays.errors));
+        }
+        let key = source.as_ref().map(|source| source.key.clone());
+        let receipt = Receipt { key, additions, ..Receipt::default() };
+        Ok(Self {
+            target: Target::Session(session),
+            delta,
+            report: None,
+            source,
+            propagation: Propagation::ToOwner,
+            receipt,
+        })
+    }
+}
+
+/// The arrays of an archive, and what is wrong with them.
+struct NpzReader<'f> {
+    archive: Archive<'f>,
+    errors: FieldErrors,
+    edits: usize,
+}
+
+impl NpzReader<'_> {
+    fn check_names(&mut self) {
+        let names: Vec<&str> = self.archive.names().collect();
+        let is_known = |name: &&str| ARRAY_NAMES.contains(name);
+        let unknown: Vec<&str> = names.iter().copied().filter(|name| !is_known(name)).collect();
+        let expected = format!("arrays with the names `{}`", ARRAY_NAMES.join("`, `"));
+        let mut push_error = |pointer: &str, found: &str| {
+            let (pointer, found) = (pointer.to_owned(), found.to_owned());
+            self.errors.push(FieldError { pointer, expected: expected.clone(), found });
+        };
+        unknown.into_iter().for_each(|name| push_error(&format!("/{name}"), "another array"));
+        if names.is_empty() {
+            push_error("", "none");
+        }
+    }
+
+    /// The arrays that say where edits are made, each as long as the one with their values.
+    fn read_indices<const N: usize>(&mut self, names: [&str; N], values: &str) -> [Vec<u32>; N] {
+        let length = self.length(values);
+        self.edits = self.edits.saturating_add(length);
+        let lengths = names.map(|name| self.length(name));
+        if self.edits > MAX_EDITS {
+            let found = format!("{} or more", self.edits);
+            self.push_error(values, format!("at most {MAX_EDITS} edits in all"), found);
+            return names.map(|_| vec![]);
+        }
+        if let Some(index) = lengths.iter().position(|&other| other != length) {
+            let expected = format!("{length} numbers, as `{values}` has");
+            self.push_error(names[index], expected, format!("{} numbers", lengths[index]));
+            return names.map(|_| vec![]);
+        }
+        names.map(|name| self.read(name, to_indices))
+    }
+
+    fn read_values(&mut self, name: &str) -> Vec<f64> {
+        // What is wrong with its length was said when its places were read.
+        if self.errors.is_empty() { self.read(name, to_values) } else { vec![] }
+    }
+
+    fn length(&mut self, name: &str) -> usize {
+        let length = self.archive.array_len(name);
+        let length = length.unwrap_or_else(|error| {
+            self.push_numpy_error(name, &error);
+            0
+        });
+        usize::try_from(length).unwrap_or(usize::MAX)
+    }
+
+    fn read<T>(
+        &mut self,
+        name: &str,
+        convert: impl FnOnce(weir_formats::numpy::Array<'_>) -> Result<Vec<T>, NumpyError>,
+    ) -> Vec<T> {
+        match self.archive.array(name).and_then(|array| array.map(convert).transpose()) {
+            Ok(numbers) => numbers.unwrap_or_default(),
+            Err(error) => {
+                self.push_numpy_error(name, &error);
+                vec![]
+            }
+        }
+    }
+
+    fn push_numpy_error(&mut self, name: &str, error: &NumpyError) {
+        self.push_error(name, "an array of numbers".to_owned(), error.to_string());
+    }
+
+    fn push_error(&mut self, name: &str, expected: String, found: String) {
+        self.errors.push(FieldError { pointer: format!("/{name}"), expected, found });
+    }
+}
+
+fn malformed(error: &NumpyError) -> Problem {
+    Problem::new(ProblemKind::MalformedBody, error.to_string())
+        .with_hint("`numpy.savez` writes such an archive")
+}

@@ -1,0 +1,236 @@
+//! What a sender of updates is told about each: when it counts from, or why it does not.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
+use crate::policy::durability::Persistence;
+use crate::protocol::costs::Receipt;
+use crate::protocol::json::{JsonObject, to_vec};
+use crate::protocol::problem::Problem;
+use crate::protocol::warning::Warning;
+
+/// What became of an update.
+#[derive(Debug, Clone, PartialEq)]
+pub enum CostOutcome {
+    /// It counts from this version on.
+    Accepted(SystemVersion, Option<Persistence>),
+    /// It was accepted before, and has counted since this version.
+    Duplicate(SystemVersion, Option<Persistence>),
+    /// Its feed has it at this position.
+    Published(FeedPosition, Option<Persistence>),
+    /// Its feed had it already.
+    AlreadyPublished(FeedPosition, Option<Persistence>),
+    /// Nothing of it was applied.
+    Rejected(Box<Problem>),
+}
+
+impl CostOutcome {
+    /// From which version on the update counts, if it does.
+    pub fn version(&self) -> Option<SystemVersion> {
+        match self {
+            Self::Accepted(version, _) | Self::Duplicate(version, _) => Some(*version),
+            Self::Published(..) | Self::AlreadyPublished(..) | Self::Rejected(_) => None,
+        }
+    }
+}
+
+/// How many updates became what.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct OutcomeCounts {
+    pub accepted: u64,
+    pub duplicates: u64,
+    pub rejected: u64,
+}
+
+impl OutcomeCounts {
+    pub fn record(&mut self, outcome: &CostOutcome) {
+        match outcome {
+            CostOutcome::Accepted(..) | CostOutcome::Published(..) => self.accepted += 1,
+            CostOutcome::Duplicate(..) | CostOutcome::AlreadyPublished(..) => self.duplicates += 1,
+            CostOutcome::Rejected(_) => self.rejected += 1,
+        }
+    }
+}
+
+/// The outcome of one update.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct CostAcknowledgement<'a> {
+    #[schemars(extend("const" = "cost_acknowledgement"))]
+    r#type: &'static str,
+    /// The update's line in a stream, from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session_id: Option<SessionId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    feed: Option<&'a FeedName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    update_id: Option<&'a str>,
+    #[schemars(extend("enum" = ["accepted", "duplicate", "rejected"]))]
+    status: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    system_version: Option<SystemVersion>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    position: Option<FeedPosition>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["durable", "pending", "not_durable"]))]
+    durability: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    durable_within_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<&'a Problem>,
+    /// Whether the system is solved with this update. Present only if `wait_ms` was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    settled: Option<bool>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    warnings: &'a [Warning],
+}
+
+impl<'a> CostAcknowledgement<'a> {
+    pub fn new(line: Option<u64>, receipt: &'a Receipt, outcome: &'a CostOutcome) -> Self {
+        let Receipt { session, feed, key, warnings, settled, pointer: _, additions: _ } = receipt;
+        let (sequence, update_id) = match key {
+            Some(UpdateKey::Sequence(sequence)) => (Some(*sequence), None),
+            Some(UpdateKey::Id(id)) => (None, Some(&**id)),
+            None => (None, None),
+        };
+        let (status, position, persistence, problem) = match outcome {
+            CostOutcome::Accepted(_, persistence) => ("accepted", None, *persistence, None),
+            CostOutcome::Duplicate(_, persistence) => ("duplicate", None, *persistence, None),
+            CostOutcome::Published(at, persistence) => ("accepted", Some(*at), *persistence, None),
+            CostOutcome::AlreadyPublished(at, persistence) => {
+                ("duplicate", Some(*at), *persistence, None)
+            }
+            CostOutcome::Rejected(problem) => ("rejected", None, None, Some(&**problem)),
+        };
+        let (durability, delay) = match persistence {
+            Some(Persistence::Durable) => (Some("durable"), None),
+            Some(Persistence::DurableWithin(delay)) => (Some("pending"), Some(delay)),
+            Some(Persistence::NotDurable) => (Some("not_durable"), None),
+            None => (None, None),
+        };
+        Self {
+            r#type: "cost_acknowledgement",
+            line,
+            session_id: *session,
+            feed: feed.as_ref(),
+            sequence,
+            update_id,
+            status,
+            system_version: outcome.version(),
+            position,
+            durability,
+            durable_within_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)),
+            problem,
+            settled: *settled,
+            warnings,
+        }
+    }
+
+    /// Appends the same text as the derived serializer, but faster: there is one for every update.
+    fn write(&self, out: &mut Vec<u8>) {
+        let Self {
+            r#type,
+            line,
+            session_id,
+            feed,
+            sequence,
+            update_id,
+            status,
+            system_version,
+            position,
+            durability,
+            durable_within_ms,
+            problem,
+            settled,
+            warnings,
+        } = *self;
+        let mut object = JsonObject::open(out);
+        object.plain_text("type", r#type.as_bytes());
+        line.map(|line| object.integer("line", line));
+        session_id.map(|id| object.plain_text("session_id", id.hyphenated(&mut [0; 36])));
+        feed.map(|feed| object.text("feed", feed.as_str()));
+        sequence.map(|sequence| object.integer("sequence", sequence));
+        update_id.map(|id| object.text("update_id", id));
+        object.plain_text("status", status.as_bytes());
+        system_version.map(|version| object.integer("system_version", version.0));
+        position.map(|position| object.integer("position", position.0));
+        durability.map(|durability| object.plain_text("durability", durability.as_bytes()));
+        durable_within_ms.map(|delay| object.integer("durable_within_ms", delay));
+        problem.map(|problem| object.value("problem", problem));
+        settled.map(|settled| object.boolean("settled", settled));
+        if !warnings.is_empty() {
+            object.value("warnings", &warnings);
+        }
+        object.close();
+    }
+}
+
+/// The outcomes of an array of updates, in its order.
+#[derive(Serialize, JsonSchema)]
+pub struct CostAcknowledgements<'a> {
+    #[schemars(extend("const" = "cost_acknowledgements"))]
+    pub r#type: &'static str,
+    #[serde(flatten)]
+    pub counts: OutcomeCounts,
+    pub results: Vec<CostAcknowledgement<'a>>,
+}
+
+/// The last line of the response to a stream of updates.
+#[derive(Serialize, JsonSchema)]
+pub struct CostStreamEnd<'a> {
+    #[schemars(extend("const" = "end"))]
+    r#type: &'static str,
+    #[serde(flatten)]
+    counts: OutcomeCounts,
+    /// The error that ended the stream, unless the client ended it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<&'a Problem>,
+}
+
+/// The response to one update, or to an array of updates.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+pub enum CostResponse<'a> {
+    One(CostAcknowledgement<'a>),
+    Array(CostAcknowledgements<'a>),
+}
+
+/// A line of the response to a stream of updates.
+#[derive(JsonSchema)]
+#[schemars(untagged, extend("x-variant-suffix" = "Line"))]
+pub enum CostStreamLine<'a> {
+    Acknowledgement(CostAcknowledgement<'a>),
+    End(CostStreamEnd<'a>),
+}
+
+/// Appends a [`CostAcknowledgement`]; `line` is the update's line in a stream, from 1.
+pub fn write_acknowledgement(
+    out: &mut Vec<u8>,
+    line: Option<u64>,
+    receipt: &Receipt,
+    outcome: &CostOutcome,
+) {
+    CostAcknowledgement::new(line, receipt, outcome).write(out);
+}
+
+/// Appends [`CostAcknowledgements`].
+pub fn write_acknowledgements(out: &mut Vec<u8>, outcomes: &[(Receipt, CostOutcome)]) {
+    let mut counts = OutcomeCounts::default();
+    outcomes.iter().for_each(|(_, outcome)| counts.record(outcome));
+    let mut object = JsonObject::open(out);
+    object.plain_text("type", b"cost_acknowledgements").fields(&counts);
+    object.array("results", outcomes, |out, (receipt, outcome)| {
+        write_acknowledgement(out, None, receipt, outcome);
+    });
+    object.close();
+}
+
+/// Appends a `CostStreamEnd` and its newline.
+pub fn write_stream_end(out: &mut Vec<u8>, counts: OutcomeCounts, problem: Option<&Problem>) {
+    out.extend(to_vec(&CostStreamEnd { r#type: "end", counts, problem }));
+    out.push(b'\n');
+}

@@ -1,0 +1,167 @@
+//! The answer as one JSON document.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use weir_solver::advanced::entries::{
+    AccuracyTarget, BoundKind, EntryMethod, EntryOutcome, EntryResult,
+};
+
+use crate::ids::{SessionId, SystemVersion};
+use crate::protocol::entries::{ComputedEntries, EntriesSource};
+use crate::protocol::json::{finite, to_vec};
+use crate::protocol::warning::Warning;
+
+/// The requested entries, in the order of the request.
+#[derive(Serialize, JsonSchema)]
+pub struct EntriesResponse<'a> {
+    #[serde(flatten)]
+    session: Option<SessionState>,
+    unknowns: usize,
+    nonzeros: usize,
+    #[serde(with = "EntryAccuracy")]
+    accuracy: AccuracyTarget,
+    /// Present if the request carried its own system.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    setup: Option<EntriesSetup<'a>>,
+    entries: Vec<SolutionEntry<'a>>,
+    /// Number of matrix entries read or written.
+    touched_entries: u64,
+    elapsed_ms: f64,
+    warnings: &'a [Warning],
+}
+
+/// The live session that the entries are from.
+#[derive(Serialize, JsonSchema)]
+struct SessionState {
+    session_id: SessionId,
+    system_version: SystemVersion,
+    converged: bool,
+}
+
+/// The requested accuracy.
+#[derive(Serialize, JsonSchema)]
+#[serde(remote = "AccuracyTarget", rename_all = "snake_case")]
+#[schemars(inline)]
+enum EntryAccuracy {
+    Absolute(f64),
+    Relative(f64),
+}
+
+/// The work before the first entry.
+#[derive(Serialize, JsonSchema)]
+struct EntriesSetup<'a> {
+    summary: &'a str,
+    /// Number of matrix entries read or written.
+    touched_entries: u64,
+    elapsed_ms: f64,
+}
+
+/// One entry of the solution, as far as it is known.
+#[derive(Serialize, JsonSchema)]
+struct SolutionEntry<'a> {
+    entry: usize,
+    /// `null` if the search ended before anything was known.
+    #[serde(serialize_with = "finite")]
+    value: Option<f64>,
+    error_bound: EntryBound,
+    end: EntryOutcome,
+    method: EntryMethod,
+    reasons: &'a [String],
+    /// Number of matrix entries read or written.
+    touched_entries: u64,
+    pushes: u64,
+    walks: u64,
+    elapsed_ms: f64,
+}
+
+/// Bound on the error of one entry. `relative` is relative to the entry itself, and `null` if that may be 0.
+#[derive(Serialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+enum EntryBound {
+    /// Holds with all rounding errors included.
+    Proven {
+        absolute: Option<f64>,
+        relative: Option<f64>,
+    },
+    /// Holds with the probability `confidence`.
+    Probabilistic {
+        absolute: Option<f64>,
+        relative: Option<f64>,
+        confidence: f64,
+    },
+    /// A first-order estimate.
+    Estimated {
+        absolute: Option<f64>,
+        relative: Option<f64>,
+    },
+    None,
+}
+
+/// Returns the text of the response, about 400 bytes per entry.
+pub fn to_json(result: &ComputedEntries) -> Vec<u8> {
+    let (session, setup) = match result.source {
+        EntriesSource::Session { session, system_version, converged } => {
+            (Some(SessionState { session_id: session, system_version, converged }), None)
+        }
+        EntriesSource::System { ref setup, setup_elapsed } => {
+            let (touched_entries, elapsed_ms) =
+                (setup.touched_entries, milliseconds(setup_elapsed));
+            (None, Some(EntriesSetup { summary: &setup.description, touched_entries, elapsed_ms }))
+        }
+    };
+    to_vec(&EntriesResponse {
+        session,
+        unknowns: result.unknowns,
+        nonzeros: result.nonzeros,
+        accuracy: result.options.accuracy,
+        setup,
+        entries: result
+            .entries
+            .iter()
+            .map(|(entry, elapsed)| to_solution_entry(entry, *elapsed))
+            .collect(),
+        touched_entries: result.touched_entries,
+        elapsed_ms: milliseconds(result.elapsed),
+        warnings: &result.warnings,
+    })
+}
+
+fn to_solution_entry(result: &EntryResult, elapsed: Duration) -> SolutionEntry<'_> {
+    let absolute = Some(result.bound).filter(|bound| bound.is_finite());
+    let relative = relative_bound(result.value.unwrap_or(0.0), result.bound);
+    let confidence = 1.0 - result.failure_probability;
+    SolutionEntry {
+        entry: result.entry,
+        value: result.value,
+        error_bound: match result.kind {
+            BoundKind::Proven => EntryBound::Proven { absolute, relative },
+            BoundKind::Probabilistic => {
+                EntryBound::Probabilistic { absolute, relative, confidence }
+            }
+            BoundKind::Estimated => EntryBound::Estimated { absolute, relative },
+            BoundKind::None => EntryBound::None,
+        },
+        end: result.outcome,
+        method: result.method,
+        reasons: &result.reasons,
+        touched_entries: result.touched_entries,
+        pushes: result.pushes,
+        walks: result.walks,
+        elapsed_ms: milliseconds(elapsed),
+    }
+}
+
+/// Against `|x*_i|`, which is at least `|value| − bound`; none where that is not positive.
+fn relative_bound(value: f64, bound: f64) -> Option<f64> {
+    let lower_bound = value.abs() - bound;
+    let relative_bound = if bound == 0.0 { 0.0 } else { (bound / lower_bound).next_up() };
+    (bound == 0.0 || lower_bound > 0.0)
+        .then_some(relative_bound)
+        .filter(|relative_bound| relative_bound.is_finite())
+}
+
+fn milliseconds(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1e3
+}

@@ -1,0 +1,188 @@
+//! The bytes of frames in a stream: short frames that are announced together are rendered once for all
+//! listeners; a solution, and an update with many entries, is rendered piece by piece, only as fast as its
+//! socket takes it, so that nothing else on that thread waits for the whole.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution};
+use crate::protocol::json::{write_f64, write_u64};
+use crate::protocol::ndjson::{self, INDICES_VALUES_SEPARATOR, SOLUTION_TAIL};
+use crate::protocol::published_frames::{MAX_SHARED_ENTRIES, PublishedFrames};
+use crate::protocol::sse;
+use crate::protocol::stream_format::StreamFormat;
+
+/// What the line of a frame takes at about.
+const TYPICAL_LINE_BYTES: usize = 600;
+
+/// One frame on its way into a socket.
+#[derive(Debug)]
+pub struct FrameEncoder {
+    frame: Arc<Frame>,
+    format: StreamFormat,
+    stage: Stage,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Stage {
+    Head,
+    /// The indices of an update from here on.
+    Indices(usize),
+    /// The values of an update, or the entries of `x`, from here on.
+    Values(usize),
+}
+
+/// The text of frames that were announced together, rendered once for all who are sent them so.
+pub fn shared_text(published: &PublishedFrames, format: StreamFormat) -> Option<&Bytes> {
+    published.text(format, |frames| {
+        let mut text = Vec::with_capacity(TYPICAL_LINE_BYTES * frames.len());
+        for frame in frames {
+            if let StreamFormat::Sse = format {
+                sse::write_event_head(&mut text, frame);
+            }
+            ndjson::write_line(&mut text, frame);
+            write_terminator(&mut text, format);
+        }
+        Bytes::from(text)
+    })
+}
+
+/// What follows the line of a frame, or is too much of it.
+fn write_terminator(out: &mut Vec<u8>, format: StreamFormat) {
+    match format {
+        StreamFormat::Sse => out.extend_from_slice(sse::EVENT_END),
+        // Every frame ends with the newline of its line.
+        StreamFormat::Messages => drop(out.pop()),
+        StreamFormat::Ndjson => {}
+    }
+}
+
+impl FrameEncoder {
+    pub fn new(frame: Arc<Frame>, format: StreamFormat) -> Self {
+        Self { frame, format, stage: Stage::Head }
+    }
+
+    /// Appends what comes next and tells whether that was all. A solution, or an update with many
+    /// entries, stops soon after `out` holds `max_bytes`; other frames are never cut.
+    pub fn append(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> bool {
+        let Self { frame, format, stage } = self;
+        if let (Stage::Head, StreamFormat::Sse) = (*stage, *format) {
+            sse::write_event_head(out, frame);
+        }
+        let is_done = match &frame.body {
+            FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
+                append_solution(out, max_bytes, stage, frame, solution)
+            }
+            FrameBody::IterationUpdate(update)
+                if update.x_partial.indices.len() > MAX_SHARED_ENTRIES =>
+            {
+                append_update(out, max_bytes, stage, frame, update)
+            }
+            FrameBody::SessionOpened(_)
+            | FrameBody::Prepared(_)
+            | FrameBody::IterationUpdate(_)
+            | FrameBody::CostsAccepted(_)
+            | FrameBody::MethodChanged(_)
+            | FrameBody::Correction(_)
+            | FrameBody::ConvergenceSignal(_)
+            | FrameBody::VerificationResult(_)
+            | FrameBody::Gap(_)
+            | FrameBody::Restored(_)
+            | FrameBody::Durability(_)
+            | FrameBody::Heartbeat(_)
+            | FrameBody::Error { .. }
+            | FrameBody::End(_) => {
+                ndjson::write_line(out, frame);
+                true
+            }
+        };
+        if is_done {
+            write_terminator(out, *format);
+        }
+        is_done
+    }
+}
+
+fn append_solution(
+    out: &mut Vec<u8>,
+    max_bytes: usize,
+    stage: &mut Stage,
+    frame: &Frame,
+    solution: &Solution,
+) -> bool {
+    let from = match *stage {
+        Stage::Indices(from) | Stage::Values(from) => from,
+        Stage::Head => {
+            ndjson::write_solution_head(out, frame, solution);
+            0
+        }
+    };
+    let next = append_items(out, &solution.x, from, max_bytes, write_f64);
+    *stage = Stage::Values(next);
+    if next < solution.x.len() {
+        return false;
+    }
+    out.extend_from_slice(SOLUTION_TAIL);
+    out.push(b'\n');
+    true
+}
+
+fn append_update(
+    out: &mut Vec<u8>,
+    max_bytes: usize,
+    stage: &mut Stage,
+    frame: &Frame,
+    update: &IterationUpdate,
+) -> bool {
+    let (indices, values) = (&update.x_partial.indices, &update.x_partial.values);
+    if let Stage::Head = *stage {
+        ndjson::write_update_head(out, frame, update);
+        *stage = Stage::Indices(0);
+    }
+    if let Stage::Indices(from) = *stage {
+        let write_index = |out: &mut Vec<u8>, index| write_u64(out, u64::from(index));
+        let next = append_items(out, indices, from, max_bytes, write_index);
+        *stage = Stage::Indices(next);
+        if next < indices.len() {
+            return false;
+        }
+        out.extend_from_slice(INDICES_VALUES_SEPARATOR);
+        *stage = Stage::Values(0);
+        if out.len() >= max_bytes {
+            return false;
+        }
+    }
+    if let Stage::Values(from) = *stage {
+        let next = append_items(out, values, from, max_bytes, write_f64);
+        *stage = Stage::Values(next);
+        if next < values.len() {
+            return false;
+        }
+    }
+    ndjson::write_update_tail(out, update);
+    out.push(b'\n');
+    true
+}
+
+/// Appends items from `from` on until `out` holds `max_bytes`, at least one; returns the next to write.
+fn append_items<T: Copy>(
+    out: &mut Vec<u8>,
+    items: &[T],
+    from: usize,
+    max_bytes: usize,
+    write: impl Fn(&mut Vec<u8>, T),
+) -> usize {
+    let mut next = from;
+    for &item in &items[from..] {
+        if next > 0 {
+            out.push(b',');
+        }
+        write(out, item);
+        next += 1;
+        if out.len() >= max_bytes {
+            break;
+        }
+    }
+    next
+}

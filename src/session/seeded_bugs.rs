@@ -1,0 +1,133 @@
+//! Mistakes that are made on purpose in simulated worlds, each a filter over what a session is told or wants done. Only
+//! a build with the feature `seeded-bugs` makes any.
+
+use std::mem;
+
+use tokio::sync::oneshot;
+
+use crate::ids::FrameSequence;
+use crate::policy::verification::RowFaults;
+use crate::protocol::frame::FrameBody;
+use crate::runtime::environment::Environment;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::session::effect::{Effect, Input};
+use crate::session::messages::{SolutionState, StoreWrite};
+use crate::session::query::{ProbeResult, QueryResult};
+
+/// Makes at most one mistake.
+pub struct SeededBugs {
+    bug: Option<SeededBug>,
+    /// Whether a worker has the solve.
+    is_on_worker: bool,
+    /// What waits for the next that comes.
+    delayed: Vec<Input>,
+    /// What the store is said to have done.
+    premature: Vec<Input>,
+}
+
+impl SeededBugs {
+    pub fn new(environment: &Environment) -> Self {
+        let bug = SeededBug::ALL.into_iter().find(|bug| environment.has_seeded_bug(*bug));
+        Self { bug, is_on_worker: false, delayed: vec![], premature: vec![] }
+    }
+
+    /// What the session is told in the place of this.
+    pub fn filter_input(&mut self, mut input: Input) -> Vec<Input> {
+        let Some(bug) = self.bug else { return vec![input] };
+        match (&mut input, bug) {
+            (Input::QuantumDone(result), _) => {
+                self.is_on_worker = false;
+                let results = result.iter_mut().flat_map(|(_, report)| &mut report.query_results);
+                results.for_each(|result| corrupt_query_result(result, bug));
+            }
+            (Input::Updates { updates, .. }, SeededBug::SkipsDeduplication) => {
+                updates.iter_mut().for_each(|update| update.source = None);
+            }
+            (Input::Updates { reply_to, .. }, SeededBug::DropsReply) if self.is_on_worker => {
+                let (dummy, result) = oneshot::channel();
+                mem::forget((mem::replace(reply_to, dummy), result));
+            }
+            _ => {}
+        }
+        let is_delayable = matches!(input, Input::Updates { .. } | Input::Query { .. });
+        if !is_delayable {
+            return vec![input];
+        }
+        self.delayed.push(input);
+        match self.is_on_worker && bug == SeededBug::LosesWakeup {
+            true => vec![],
+            false => mem::take(&mut self.delayed),
+        }
+    }
+
+    /// What the session is told beside.
+    pub fn pop_premature(&mut self) -> Option<Input> {
+        self.premature.pop()
+    }
+
+    /// What is done in the place of this.
+    pub fn filter_effects(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
+        let Some(bug) = self.bug else { return effects };
+        effects.retain_mut(|effect| {
+            match (effect, bug) {
+                (Effect::RunQuantum(_), _) => self.is_on_worker = true,
+                (Effect::DeleteStored, SeededBug::LeaksRecords) => return false,
+                (Effect::Subscribe { subscribe, .. }, SeededBug::ResumesOneTooLate) => {
+                    subscribe.from = subscribe.from.map(FrameSequence::next);
+                }
+                (
+                    Effect::Persist { ticket, record: StoreWrite::Updates(..) },
+                    SeededBug::AcknowledgesTooEarly,
+                ) => {
+                    self.premature.push(Input::PersistDone { ticket: *ticket, result: Ok(()) });
+                }
+                (Effect::Publish { bodies, .. }, _) => {
+                    bodies.iter_mut().for_each(|body| corrupt_frame(body, bug));
+                }
+                (Effect::ReplyToRead(_, result), _) => {
+                    let states = result.iter_mut().flat_map(|read| &mut read.state);
+                    states.for_each(|state| corrupt_solution(state, bug));
+                }
+                _ => {}
+            }
+            true
+        });
+        effects
+    }
+}
+
+/// What rows say is not seen, or not so.
+fn corrupt_query_result(result: &mut QueryResult, bug: SeededBug) {
+    let QueryResult::Probes(ProbeResult { verdict, system_version, .. }) = result else { return };
+    match bug {
+        SeededBug::IgnoresCorruption => verdict.faults = RowFaults::default(),
+        SeededBug::VerifiesAgainstInitialSystem if system_version.0 > 0 => {
+            verdict.faults = RowFaults { corrupted: 1, first_row: Some(0), ..verdict.faults };
+        }
+        _ => {}
+    }
+}
+
+fn corrupt_frame(body: &mut FrameBody, bug: SeededBug) {
+    let (FrameBody::Solution(solution) | FrameBody::Snapshot(solution)) = body else { return };
+    match bug {
+        SeededBug::ReportsRelativeResidual => solution.residual_norm = solution.relative_residual,
+        SeededBug::ReportsSolvedAsExact if solution.converged => {
+            solution.accuracy.iter_mut().for_each(|accuracy| accuracy.error_bound.absolute = 0.0);
+        }
+        _ => {}
+    }
+}
+
+fn corrupt_solution(state: &mut SolutionState, bug: SeededBug) {
+    match bug {
+        SeededBug::ReportsStaleVersion => {
+            state.system_version.0 = state.system_version.0.saturating_sub(1);
+        }
+        SeededBug::ReportsRelativeResidual => state.residual_norm = state.relative_residual,
+        SeededBug::ReportsSolvedAsExact if state.converged => {
+            state.accuracy.iter_mut().for_each(|accuracy| accuracy.error_bound.absolute = 0.0);
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,146 @@
+//! Answers to questions about single entries, rows and the matrix, given where the solve is.
+//!
+//! A solve that is not live keeps no residual of single rows. So a check of it tells only how large the residuals are,
+//! and whether rows were altered.
+
+use weir_solver::CancelToken;
+use weir_solver::advanced::entries::Deadline;
+use weir_solver::advanced::{RowProbe, SolverExt, Work};
+
+use crate::policy::scheduling::{self, Lane};
+use crate::policy::verification::{Claim, Verdict};
+use crate::runtime::stopwatch::Stopwatch;
+use crate::session::query::{
+    EntriesQuery, EntriesResult, MatrixSnapshot, ProbeResult, Query, QueryResult, RowSample,
+};
+use crate::session::solve::Solve;
+
+impl Solve {
+    /// The queue for a quantum that has these questions to answer.
+    pub fn query_lane(&self, queries: &[Query]) -> Lane {
+        let entries = queries.iter().map(|query| match query {
+            Query::Entries(request) => request.entries.len(),
+            Query::Probes(_) | Query::Matrix => 0,
+        });
+        let entries: usize = entries.sum();
+        let reads = queries.iter().map(|query| match query {
+            Query::Entries(_) => 0,
+            Query::Probes(RowSample::All) => probe_work(self.size().0, self.size()),
+            Query::Probes(RowSample::Probes(probes)) => {
+                probe_work(probes.iter().map(Vec::len).sum(), self.size())
+            }
+            Query::Matrix => self.copy_work(),
+        });
+        let nonzeros = reads.sum();
+        let entries_work =
+            if entries == 0 { Work::default() } else { self.solver.entry_query_work(entries) };
+        scheduling::lane_for_step(entries_work + Work { nonzeros, flops: 2 * nonzeros })
+    }
+
+    /// Answers one question after the other. A solve that has not converged yet is handed over for its
+    /// entries, as for a change.
+    pub(super) fn run_queries(
+        &mut self,
+        queries: Vec<Query>,
+        stopwatch: &mut Stopwatch,
+        cancel: &CancelToken,
+    ) -> Vec<QueryResult> {
+        let run = |query| match query {
+            Query::Entries(request) => {
+                QueryResult::Entries(self.query_entries(&request, stopwatch, cancel))
+            }
+            Query::Probes(sample) => QueryResult::Probes(self.probe(&sample, stopwatch)),
+            Query::Matrix => QueryResult::Matrix(self.copy_matrix(stopwatch)),
+        };
+        queries.into_iter().map(run).collect()
+    }
+
+    /// Returns n and the number of stored entries of `A`.
+    fn size(&self) -> (usize, usize) {
+        (self.solver.order(), self.solver.nonzeros())
+    }
+
+    pub(super) fn copy_work(&self) -> u64 {
+        (self.solver.order() + self.solver.nonzeros()) as u64
+    }
+
+    fn copy_matrix(&self, stopwatch: &mut Stopwatch) -> MatrixSnapshot {
+        let matrix = self.solver.matrix();
+        stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
+        MatrixSnapshot { system_version: self.system_version(), matrix }
+    }
+
+    /// Looks at rows and judges the state by them.
+    pub(super) fn probe(&mut self, sample: &RowSample, stopwatch: &mut Stopwatch) -> ProbeResult {
+        let started = stopwatch.elapsed();
+        let (system_version, iteration) = (self.system_version(), self.solver.iteration());
+        let claim = Claim {
+            order: self.size().0,
+            residual_threshold: self.solver.residual_threshold(),
+            tolerance: self.solver.options().tolerance,
+            x_max: self.solver.x_max(),
+            is_settled: self.solver.is_settled(),
+        };
+        let verdict = evaluate_sample(&claim, sample, self.solver.probe());
+        let nonzeros = probe_work(verdict.rows, self.size());
+        stopwatch.lap(Work { nonzeros, flops: 2 * nonzeros });
+        let elapsed = stopwatch.elapsed().saturating_sub(started);
+        let is_being_corrected = false;
+        ProbeResult { system_version, iteration, claim, verdict, is_being_corrected, elapsed }
+    }
+
+    fn query_entries(
+        &mut self,
+        query: &EntriesQuery,
+        stopwatch: &mut Stopwatch,
+        cancel: &CancelToken,
+    ) -> EntriesResult {
+        self.go_live();
+        let EntriesQuery { entries, options } = query;
+        let started = stopwatch.elapsed();
+        let (unknowns, nonzeros) = self.size();
+        let (system_version, converged) = (self.system_version(), self.solver.is_settled());
+        let deadline = started.saturating_add(options.time_budget);
+        let should_continue = || stopwatch.elapsed_now() < deadline && !cancel.is_cancelled();
+        let mut inquiry = self
+            .solver
+            .entry_solver(options.solver, Deadline(&should_continue))
+            .expect("the solver is live");
+        let mut results = Vec::with_capacity(entries.len());
+        let mut lap = stopwatch.elapsed_now();
+        for (index, &entry) in entries.iter().enumerate() {
+            // Those beyond the last row were refused before.
+            let Some(query_entries) = inquiry.solve(entry, entries.len() - index) else { continue };
+            let now = stopwatch.elapsed_now();
+            results.push((query_entries, now.saturating_sub(std::mem::replace(&mut lap, now))));
+        }
+        let touched_entries = inquiry.touched_entries();
+        stopwatch.lap(Work { nonzeros: touched_entries, flops: 2 * touched_entries });
+        EntriesResult {
+            system_version,
+            unknowns,
+            nonzeros,
+            converged,
+            entries: results,
+            touched_entries,
+            elapsed: stopwatch.elapsed().saturating_sub(started),
+        }
+    }
+}
+
+fn evaluate_sample(
+    claim: &Claim,
+    sample: &RowSample,
+    probe_row: impl Fn(usize) -> RowProbe,
+) -> Verdict {
+    match sample {
+        RowSample::All => Verdict::from_rows(claim, (0..claim.order).map(probe_row)),
+        RowSample::Probes(probes) => Verdict::from_probes(claim, probes, probe_row),
+    }
+}
+
+/// Entries that a look at so many rows of a matrix of this order and so many entries reads, each for its
+/// product and for its digest.
+fn probe_work(rows: usize, (order, nonzeros): (usize, usize)) -> u64 {
+    2 * (rows * (1 + nonzeros / order.max(1))) as u64
+}

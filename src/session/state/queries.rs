@@ -1,0 +1,161 @@
+//! Questions about a state, its entries, its rows and its matrix: they wait until the solve can take them with all
+//! changes that came before, go with its next quantum, and are answered when it is back.
+
+use std::collections::VecDeque;
+
+use tokio::sync::oneshot;
+
+use crate::protocol::frame::EndReason;
+use crate::session::effect::{Effect, QueryReply};
+use crate::session::messages::{QueryError, SessionError};
+use crate::session::query::{Query, QueryResult, RowSample};
+use crate::session::solve::{QuantumReport, Solve, WorkerFailure};
+use crate::session::state::State;
+use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
+
+/// Questions that may wait for one session.
+const MAX_PENDING_QUERIES: usize = 64;
+
+/// The questions of one session that have no answer yet.
+#[derive(Default)]
+pub struct PendingQueries {
+    waiting: VecDeque<PendingQuery>,
+    /// Who asked what is out, in order.
+    in_flight: Vec<oneshot::Sender<QueryReply>>,
+}
+
+struct PendingQuery {
+    query: Query,
+    /// Batches of changes that came before it.
+    after_batch: u64,
+    reply_to: oneshot::Sender<QueryReply>,
+}
+
+impl PendingQueries {
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Takes out what goes with the next quantum, with which `batches` batches of changes have gone.
+    pub fn take(&mut self, batches: u64) -> Vec<Query> {
+        let mut taken = Vec::new();
+        while self.waiting.front().is_some_and(|waiting| waiting.after_batch <= batches) {
+            let Some(PendingQuery { query, reply_to, .. }) = self.waiting.pop_front() else {
+                break;
+            };
+            // Who has gone by now needs no answer.
+            if !reply_to.is_closed() {
+                taken.push(query);
+                self.in_flight.push(reply_to);
+            }
+        }
+        taken
+    }
+
+    /// Answers everybody that there will be no answer, and why.
+    pub fn reject_all(&mut self, error: SessionError, effects: &mut Vec<Effect>) {
+        let waiting = self.waiting.drain(..).map(|waiting| waiting.reply_to);
+        let senders = self.in_flight.drain(..).chain(waiting);
+        effects.extend(senders.map(|reply_to| Effect::ReplyToQuery(reply_to, Err(error.into()))));
+    }
+}
+
+impl State {
+    /// Answers those whose questions have come home. A session that is ending mends nothing any more.
+    pub(super) fn complete_queries(&mut self, report: &mut QuantumReport, is_ending: bool) {
+        let mut results = std::mem::take(&mut report.query_results).into_iter();
+        for reply_to in std::mem::take(&mut self.queries.in_flight) {
+            let mut result = results.next();
+            if let Some(QueryResult::Probes(probe)) = &mut result {
+                probe.is_being_corrected = !is_ending && self.record_faults(probe);
+            }
+            // A quantum that was not begun any more answers nothing.
+            let result = result.ok_or(SessionError::Ended.into());
+            self.effects.push(Effect::ReplyToQuery(reply_to, result));
+        }
+    }
+
+    /// Whether an ended session has kept the system that its solution is of.
+    fn can_verify(&self) -> bool {
+        match &self.lifecycle {
+            Lifecycle::Ended { solve: EndedSolve::Retired(_), .. } => true,
+            // A check, if it was kept.
+            Lifecycle::Ended { solve: EndedSolve::OnWorker, .. } => {
+                !self.queries.in_flight.is_empty()
+            }
+            _ => false,
+        }
+    }
+
+    /// A solve that comes home to an ended session: with answers if it was sent for them, or with nothing
+    /// that anybody still wants.
+    pub(super) fn on_quantum_done_after_end(
+        &mut self,
+        result: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
+    ) {
+        let error = self.update_rejection().unwrap_or(SessionError::Ended);
+        self.log.reject_all(error, &mut self.effects);
+        match result {
+            Ok((solve, mut report)) if solve.is_retired() => {
+                self.complete_queries(&mut report, true);
+                self.set_ended_solve(EndedSolve::Retired(solve));
+                if !self.queries.is_empty() {
+                    self.request_quantum();
+                }
+            }
+            Ok(_) | Err(_) => {
+                self.queries.reject_all(error, &mut self.effects);
+                self.set_ended_solve(EndedSolve::Dropped);
+                self.report_freed_memory();
+            }
+        }
+    }
+
+    fn set_ended_solve(&mut self, solve: EndedSolve) {
+        if let Lifecycle::Ended { solve: ended, .. } = &mut self.lifecycle {
+            *ended = solve;
+        }
+    }
+
+    pub(super) fn on_query(&mut self, query: Query, reply_to: oneshot::Sender<QueryReply>) {
+        self.queries.waiting.retain(|waiting| !waiting.reply_to.is_closed());
+        if let Some(error) = self.query_rejection(&query) {
+            return self.effects.push(Effect::ReplyToQuery(reply_to, Err(error)));
+        }
+        if !self.verification.is_in_flight() {
+            self.record_activity();
+        }
+        let after_batch = self.log.batches_received();
+        self.queries.waiting.push_back(PendingQuery { query, after_batch, reply_to });
+        self.request_quantum();
+    }
+
+    fn query_rejection(&self, query: &Query) -> Option<QueryError> {
+        let error = match (query, &self.lifecycle) {
+            (Query::Entries(_), _) => self.update_rejection(),
+            (Query::Probes(_) | Query::Matrix, lifecycle) => match lifecycle {
+                Lifecycle::Local(_) | Lifecycle::OnWorker(_) | Lifecycle::Lost => None,
+                Lifecycle::Ended { .. } if self.can_verify() => None,
+                Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
+                    Some(SessionError::Evicted)
+                }
+                Lifecycle::Ending(_) | Lifecycle::Ended { .. } => Some(SessionError::Ended),
+            },
+        };
+        if let Some(error) = error {
+            return Some(error.into());
+        }
+        let unknowns = self.summary.unknowns;
+        let exceeds_order = |row: &u32| *row as usize >= unknowns;
+        let is_out_of_range = match query {
+            Query::Entries(request) => request.entries.iter().any(|entry| *entry >= unknowns),
+            Query::Probes(RowSample::Probes(probes)) => probes.iter().flatten().any(exceeds_order),
+            Query::Probes(RowSample::All) | Query::Matrix => false,
+        };
+        if is_out_of_range {
+            return Some(QueryError::OutOfRange { unknowns });
+        }
+        let waiting = self.queries.waiting.len();
+        (waiting >= MAX_PENDING_QUERIES).then_some(QueryError::TooManyWaiting { waiting })
+    }
+}

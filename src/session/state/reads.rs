@@ -1,0 +1,237 @@
+//! What a session answers when it is asked: its present state, now or when it solves a version, and its
+//! status.
+//!
+//! A reader that waits for a version is answered when the solve comes home with it; nothing polls. The time limit
+//! is kept by `Node::read_solved`, not here.
+
+use std::sync::{Arc, Weak};
+
+use tokio::sync::oneshot;
+use weir_solver::advanced::SolverExt;
+
+use crate::ids::SystemVersion;
+use crate::protocol::frame::EndReason;
+use crate::protocol::status::{SessionState, SessionStatus};
+use crate::runtime::moment::Moment;
+use crate::session::effect::{Effect, ReadReply};
+use crate::session::messages::{ReadResult, SolutionError, SolutionState};
+use crate::session::state::State;
+use crate::session::state::lifecycle::{Lifecycle, WorkerTask};
+use crate::session::state::summary::milliseconds;
+
+/// Readers that may wait for one session.
+const MAX_WAITING_READERS: usize = 256;
+
+/// Somebody who waits for what the session comes to.
+pub struct PendingRead {
+    /// The version that they wait for, if any.
+    min_version: Option<SystemVersion>,
+    reply_to: oneshot::Sender<ReadReply>,
+}
+
+/// The `x` that was last handed out, for as long as somebody has it and the solve has not left since:
+/// readers and listeners that come together share one.
+#[derive(Debug, Default)]
+pub struct XCache(Weak<Vec<f64>>);
+
+impl XCache {
+    /// The solve leaves.
+    pub fn invalidate(&mut self) {
+        self.0 = Weak::new();
+    }
+
+    fn get_or_insert_with(&mut self, copy_x: impl FnOnce() -> Vec<f64>) -> Arc<Vec<f64>> {
+        self.0.upgrade().unwrap_or_else(|| {
+            let copy = Arc::new(copy_x());
+            self.0 = Arc::downgrade(&copy);
+            copy
+        })
+    }
+}
+
+impl State {
+    pub(super) fn current_state(&mut self) -> Option<SolutionState> {
+        let solve = self.lifecycle.solve_mut()?;
+        let (residual_norm, accuracy) = solve.residual_and_accuracy();
+        Some(SolutionState {
+            system_version: solve.system_version(),
+            iteration: solve.solver().iteration(),
+            residual_norm,
+            relative_residual: self.summary.relative(residual_norm),
+            converged: solve.solver().is_settled(),
+            accuracy,
+            x: self.x_cache.get_or_insert_with(|| solve.solver_mut().x()),
+        })
+    }
+
+    /// Whether it waits for a change, and not for what it needs to solve its system.
+    pub(super) fn is_quiescent(&self) -> bool {
+        let Lifecycle::Local(solve) = &self.lifecycle else { return false };
+        let is_preparing = self.setup.is_running() && !solve.solver().is_settled();
+        self.stream.live && !solve.has_work() && !is_preparing
+    }
+
+    /// The latest version of its system that the present `x` is known to solve, as far as is known here.
+    fn settled_version(&self) -> Option<SystemVersion> {
+        match &self.lifecycle {
+            Lifecycle::Ended {
+                reason: EndReason::Corrupted | EndReason::InternalError, ..
+            } => None,
+            Lifecycle::Local(solve) => solve.settled_version(),
+            _ => self.progress.settled_version,
+        }
+    }
+
+    /// What keeps the present system from being solved before its next change.
+    fn unsolvable_reason(&self) -> Option<&String> {
+        let is_idle = self.is_quiescent()
+            && self.log.is_empty()
+            && !self.setup.is_finished()
+            && !self.corrections.is_due();
+        let is_solved = || self.settled_version() >= Some(self.published.system_version);
+        self.stuck_reason.as_ref().filter(|_| is_idle && !is_solved())
+    }
+
+    /// Whether who asked for this can be answered now.
+    fn can_serve_read(&self, min_version: Option<SystemVersion>) -> bool {
+        match (&self.lifecycle, min_version) {
+            (Lifecycle::Ended { .. }, _) => true,
+            (Lifecycle::OnWorker(WorkerTask::Iterations) | Lifecycle::Ending(_), _) => false,
+            (
+                Lifecycle::Local(_) | Lifecycle::OnWorker(WorkerTask::Setup) | Lifecycle::Lost,
+                None,
+            ) => true,
+            (Lifecycle::OnWorker(WorkerTask::Setup) | Lifecycle::Lost, Some(_)) => false,
+            (Lifecycle::Local(_), Some(version)) => {
+                self.settled_version() >= Some(version)
+                    || self.published.system_version >= version
+                        && self.unsolvable_reason().is_some()
+            }
+        }
+    }
+
+    fn read(&mut self) -> ReadResult {
+        let state = match &self.lifecycle {
+            Lifecycle::Ended { solution, .. } => solution.clone(),
+            _ => self.current_state(),
+        };
+        ReadResult { status: self.status(), state }
+    }
+
+    /// Whether anybody still waits to read.
+    pub(super) fn has_readers(&self) -> bool {
+        self.readers.iter().any(|reader| !reader.reply_to.is_closed())
+            || self.certification.as_ref().is_some_and(|it| it.has_waiters())
+    }
+
+    /// Answers those who have waited for what it has come to by now.
+    pub(super) fn serve_readers(&mut self) {
+        let (served, waiting) = std::mem::take(&mut self.readers)
+            .into_iter()
+            .partition(|reader| self.can_serve_read(reader.min_version));
+        self.readers = waiting;
+        if !served.is_empty() {
+            let result = self.read();
+            self.reply_to_readers(served, &Ok(result));
+        }
+    }
+
+    /// Answers everybody: it has ended, with this state.
+    pub(super) fn serve_remaining_readers(&mut self, state: Option<SolutionState>) {
+        let reply = match self.is_evicted() {
+            true => Err(SolutionError::Evicted),
+            false => Ok(ReadResult { status: self.status(), state }),
+        };
+        let readers = std::mem::take(&mut self.readers);
+        self.reply_to_readers(readers, &reply);
+    }
+
+    fn reply_to_readers(&mut self, readers: Vec<PendingRead>, reply: &ReadReply) {
+        let pending = readers.into_iter();
+        self.effects.extend(
+            pending.map(|reader| Effect::ReplyToRead(reader.reply_to, Box::new(reply.clone()))),
+        );
+    }
+
+    /// Somebody reads.
+    pub(super) fn on_read(
+        &mut self,
+        min_version: Option<SystemVersion>,
+        reply_to: oneshot::Sender<ReadReply>,
+    ) {
+        self.record_activity();
+        if self.is_evicted() {
+            let evicted = Err(SolutionError::Evicted);
+            return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(evicted)));
+        }
+        if self.can_serve_read(min_version) {
+            let result = self.read();
+            return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(Ok(result))));
+        }
+        if self.readers.len() >= MAX_WAITING_READERS {
+            self.readers.retain(|reader| !reader.reply_to.is_closed());
+        }
+        // Who waits for a version may wait long, and keeps nobody from reading what there is.
+        let is_same_kind =
+            |reader: &&PendingRead| reader.min_version.is_some() == min_version.is_some();
+        let waiting = self.readers.iter().filter(is_same_kind).count();
+        if waiting >= MAX_WAITING_READERS {
+            let full = Err(SolutionError::TooManyReaders { waiting });
+            return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(full)));
+        }
+        self.readers.push(PendingRead { min_version, reply_to });
+    }
+
+    /// As it is at this moment.
+    pub fn status_at(&mut self, now: Moment) -> SessionStatus {
+        self.now = now;
+        self.status()
+    }
+
+    pub(super) fn status(&self) -> SessionStatus {
+        let residual_norm = self.convergence.residual_norm();
+        let system_version = self.published.system_version;
+        let settled_version = self.settled_version();
+        let (state, end_reason) = match &self.lifecycle {
+            Lifecycle::Local(_) if self.is_quiescent() => (SessionState::Live, None),
+            Lifecycle::Local(_)
+            | Lifecycle::OnWorker(_)
+            | Lifecycle::Ending(_)
+            | Lifecycle::Lost => (SessionState::Running, None),
+            Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
+                (SessionState::Evicted, None)
+            }
+            Lifecycle::Ended { reason, .. } => (SessionState::Ended, Some(*reason)),
+        };
+        SessionStatus {
+            session_id: self.id,
+            tenant: self.tenant.clone(),
+            state,
+            end_reason,
+            system_version,
+            settled: settled_version >= Some(system_version),
+            settled_version,
+            unsolvable_reason: self.unsolvable_reason().cloned(),
+            owner: None,
+            outdated_ms: None,
+            feeds: self.stream.feeds.clone(),
+            durability: self.log.durability().filter(|_| state != SessionState::Ended),
+            sequence: self.published.sequence,
+            opened_at: self.opened_at,
+            elapsed_ms: milliseconds(self.uptime()),
+            unknowns: self.summary.unknowns,
+            nonzeros: self.summary.nonzeros,
+            method: self.summary.method,
+            preconditioner: self.summary.preconditioner,
+            iteration: self.progress.iteration,
+            residual_norm,
+            relative_residual: residual_norm.map(|norm| self.summary.relative(norm)),
+            convergence_rate: self.progress.rate,
+            residual_trend: None,
+            tolerance: self.summary.tolerance,
+            flops: self.progress.flops,
+            subscribers: self.published.subscribers,
+            memory_usage_mb: self.memory_usage_mb(),
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! How a session ends: when, why, what it leaves behind, and what its stream says of it.
+//!
+//! A limit that is reached during a step waits for that step, so that its `x` is not lost. Only a long set-up is
+//! left behind. It is told that nobody wants it, which a factorisation notices within milliseconds. Its memory
+//! counts for the session until it is back, unless the session goes on from the store.
+
+use tokio::sync::oneshot;
+use weir_solver::CancelToken;
+use weir_solver::advanced::{Diagnosis, Outcome, StopReason};
+
+use crate::ids::FrameSequence;
+use crate::protocol::frame::{
+    ConvergenceCriteria, ConvergenceSignal, ConvergenceState, End, EndReason, FrameBody,
+    StreamError,
+};
+use crate::protocol::problem::ProblemKind;
+use crate::runtime::event::Event;
+use crate::session::effect::Effect;
+use crate::session::messages::{SessionEnded, SessionError, SolutionState};
+use crate::session::solve::{Solve, WorkerFailure};
+use crate::session::state::lifecycle::{EndedSolve, Lifecycle, WorkerTask};
+use crate::session::state::setup::PendingSetup;
+use crate::session::state::summary::{milliseconds, to_solution};
+use crate::session::state::{CONSECUTIVE_STATES, State};
+
+impl State {
+    /// Ends now if the solve is at home or in a long set-up, else as soon as it is back.
+    pub(super) fn request_end(&mut self, reason: EndReason) {
+        match &self.lifecycle {
+            Lifecycle::Ended { .. } => {}
+            Lifecycle::OnWorker(WorkerTask::Iterations) | Lifecycle::Ending(_) => {
+                self.lifecycle = Lifecycle::Ending(reason)
+            }
+            Lifecycle::OnWorker(WorkerTask::Setup) | Lifecycle::Local(_) | Lifecycle::Lost => {
+                self.end(reason)
+            }
+        }
+    }
+
+    pub(super) fn end_with_outcome(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Converged { residual_norm } => {
+                let detail = match self.summary.relative(residual_norm) > self.summary.tolerance {
+                    true => {
+                        "the residual is at the rounding floor: x has the best attainable accuracy"
+                    }
+                    false => "the residual meets the tolerance",
+                };
+                self.end_with_detail(EndReason::Converged, detail.to_owned());
+            }
+            Outcome::Stopped(stop) => {
+                let error = self.lifecycle.solve().and_then(Solve::error).cloned();
+                let error = error.unwrap_or_else(|| Diagnosis::Stopped(stop.clone()).into());
+                if let Some(hint) = error.hint() {
+                    self.publish(vec![FrameBody::Error {
+                        problem: StreamError {
+                            kind: ProblemKind::from_solver_error(&error),
+                            detail: error.to_string(),
+                            hint: Some(hint.to_owned()),
+                        },
+                    }]);
+                }
+                self.end_with_detail(end_reason(&stop), stop.to_string());
+            }
+        }
+    }
+
+    /// The solve is lost. A session that is kept goes on from the store when it is wanted again, unless it has
+    /// not been solved since it last did: then it would fail for ever.
+    pub(super) fn end_with_failure(
+        &mut self,
+        failure: &WorkerFailure,
+        pending_reason: Option<EndReason>,
+    ) {
+        let will_resume = pending_reason.is_none() && self.has_solved && self.log.is_stored();
+        let hint = match will_resume {
+            true => "come back: the session goes on from the store; and report this as a defect",
+            false => "try another method, and report this as a defect",
+        };
+        self.publish(vec![FrameBody::Error {
+            problem: StreamError {
+                kind: ProblemKind::Internal,
+                detail: format!("a solver worker failed: {}", failure.message),
+                hint: Some(hint.to_owned()),
+            },
+        }]);
+        match will_resume {
+            true => self.evict_now(),
+            false => self.end(pending_reason.unwrap_or(EndReason::InternalError)),
+        }
+    }
+
+    /// Ends here at once, to go on from the store. A solve that is here is written as a whole: the store may have lost
+    /// something without anybody knowing yet.
+    pub(super) fn evict_now(&mut self) {
+        self.effects.insert(0, Effect::MarkDeparted);
+        self.cancel_eviction();
+        if let Lifecycle::Local(solve) = &mut self.lifecycle {
+            let checkpoint = solve.checkpoint();
+            self.persist_checkpoint(checkpoint);
+        }
+        let last = self.published.sequence.next();
+        self.log.persist_close(last, self.now, &mut self.effects);
+        // Nothing of what was out is written anywhere: it can be sent again.
+        self.reject_pending(SessionError::Evicted);
+        self.end(EndReason::Evicted);
+    }
+
+    fn reject_pending(&mut self, error: SessionError) {
+        self.log.reject_all(error, &mut self.effects);
+        self.queries.reject_all(error, &mut self.effects);
+    }
+
+    pub(super) fn end(&mut self, reason: EndReason) {
+        self.end_with_detail(reason, reason.description());
+    }
+
+    fn end_with_detail(&mut self, reason: EndReason, detail: String) {
+        if self.has_ended() {
+            return;
+        }
+        // The solution is about to come.
+        self.catch_up_late_joiners(false);
+        let solution = self.final_state(reason);
+        let residual_norm =
+            solution.as_ref().map(|state| state.residual_norm).or(self.convergence.residual_norm());
+        let mut bodies = Vec::new();
+        // The number of the last frame of one that is parked is kept already: it is this one's end.
+        // One that goes on elsewhere is not to be called unsolved in the middle of a stream.
+        let will_resume = self.stream.live
+            && matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Draining);
+        if let Some(residual_norm) = residual_norm.filter(|_| !will_resume) {
+            bodies.push(FrameBody::ConvergenceSignal(ConvergenceSignal {
+                criteria: ConvergenceCriteria {
+                    residual_threshold: self.summary.residual_threshold,
+                    consecutive_iterations: CONSECUTIVE_STATES,
+                    swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
+                },
+                current_state: ConvergenceState {
+                    residual_norm,
+                    iterations_below_threshold: self.progress.states_below_threshold,
+                    swarm_consensus: self.certification.as_ref().map(|it| it.agreement()),
+                },
+                converged: reason == EndReason::Converged
+                    || self.stream.live && solution.as_ref().is_some_and(|state| state.converged),
+                settled_version: (solution.as_ref())
+                    .filter(|state| self.stream.live && state.converged)
+                    .map(|state| state.system_version),
+                skipped: 0,
+            }));
+        }
+        bodies.extend(solution.as_ref().map(|state| FrameBody::Solution(to_solution(state))));
+        bodies.push(FrameBody::End(End {
+            reason,
+            detail,
+            iterations: self.progress.iteration,
+            residual_norm,
+            relative_residual: residual_norm.map(|norm| self.summary.relative(norm)),
+            elapsed_ms: milliseconds(self.uptime()),
+            flops: self.progress.flops,
+        }));
+        if reason == EndReason::Draining {
+            self.persist_after_gap();
+        }
+        let last_frame = FrameSequence(self.published.sequence.0 + bodies.len() as u64);
+        // The store hears of the last frame before the directory hears of the end.
+        self.log.close(reason, last_frame, self.now, &mut self.effects);
+        self.close(reason, residual_norm, solution);
+        // Who is told the end and asks the node finds that it knows.
+        self.publish(bodies);
+        self.effects.push(Effect::CancelAllTimers);
+    }
+
+    fn close(
+        &mut self,
+        reason: EndReason,
+        residual_norm: Option<f64>,
+        solution: Option<SolutionState>,
+    ) {
+        let (session, iteration) = (self.id, self.progress.iteration);
+        self.record(Event::SessionEnded { session, reason, iteration, residual_norm });
+        self.cancel.cancel();
+        self.ended_after = Some(self.uptime());
+        // What is out holds its memory until it is back.
+        if self.setup.is_finished() {
+            self.setup = PendingSetup::None;
+        }
+        let is_on_worker = self.lifecycle.is_on_worker();
+        if !is_on_worker {
+            let will_resume = reason == EndReason::Draining && self.log.survives_restart();
+            self.reject_pending(match will_resume {
+                true => SessionError::Draining,
+                // They are sent again, to where it is by now.
+                false if reason == EndReason::Moved => SessionError::Evicted,
+                false => SessionError::Ended,
+            });
+        }
+        let last_state = match reason {
+            // Nobody can read it any more, except who waits already.
+            EndReason::Deleted | EndReason::Draining if self.has_readers() => self.current_state(),
+            _ => solution.clone(),
+        };
+        let remaining = match self.lifecycle.take_solve() {
+            // As long as its solution can be read it can be checked.
+            Some(mut solve) if solution.is_some() => {
+                solve.retire();
+                self.cancel = CancelToken::new();
+                EndedSolve::Retired(solve)
+            }
+            None if is_on_worker => EndedSolve::OnWorker,
+            Some(_) | None => EndedSolve::Dropped,
+        };
+        self.lifecycle = Lifecycle::Ended { reason, solution, solve: remaining };
+        self.serve_remaining_readers(last_state);
+        self.end_certification();
+        if !is_on_worker {
+            self.memory_bytes = self.retained_bytes() + self.setup.bytes();
+        }
+        let memory_bytes = self.memory_bytes;
+        let is_released = !is_on_worker && !self.setup.is_running();
+        let evicted = (reason == EndReason::Evicted).then(|| Box::new(self.evicted_session()));
+        let has_moved = reason == EndReason::Moved;
+        let ended = SessionEnded { session, memory_bytes, is_released, evicted, has_moved };
+        self.effects.push(Effect::Ended(ended));
+        self.notify_stop_waiters();
+    }
+
+    /// What an ended session holds: the solution, and the system that it can be checked against.
+    pub(super) fn retained_bytes(&self) -> u64 {
+        let Lifecycle::Ended { solution, .. } = &self.lifecycle else { return 0 };
+        let solve = self.lifecycle.solve().map_or(0, Solve::memory_bytes);
+        solve + solution.as_ref().map_or(0, |state| 8 * state.x.len() as u64)
+    }
+
+    /// The state to leave behind, if the solve is at home. A session that is deleted and a node that
+    /// drains leave none, because nobody could read it; one whose system was altered, because it is the
+    /// solution of nothing that was asked for.
+    fn final_state(&mut self, reason: EndReason) -> Option<SolutionState> {
+        match reason {
+            EndReason::Draining
+            | EndReason::Deleted
+            | EndReason::Corrupted
+            | EndReason::Evicted
+            | EndReason::Moved => None,
+            _ => self.current_state(),
+        }
+    }
+
+    pub(super) fn notify_stop_waiters(&mut self) {
+        if self.published.subscribers == 0 && self.has_ended() {
+            self.effects.extend(self.stop_waiters.drain(..).map(Effect::ReplyToStop));
+        }
+    }
+
+    pub(super) fn on_stop(&mut self, reason: EndReason, reply_to: oneshot::Sender<()>) {
+        self.stop_waiters.push(reply_to);
+        // What is kept is not given up because this node is full: another one may have room, or this one later.
+        match reason == EndReason::MemoryBudget && self.is_running() && self.log.is_stored() {
+            true if matches!(self.lifecycle, Lifecycle::OnWorker(WorkerTask::Iterations)) => {
+                self.must_evict = true
+            }
+            true => self.evict_now(),
+            false => self.request_end(reason),
+        }
+        self.notify_stop_waiters();
+    }
+}
+
+/// What a stop of the engine is called in the stream.
+fn end_reason(stop: &StopReason) -> EndReason {
+    match stop {
+        StopReason::IterationLimit { .. } => EndReason::MaxIterations,
+        StopReason::Breakdown { .. } => EndReason::Breakdown,
+        StopReason::Indefinite { .. } => EndReason::Indefinite,
+        StopReason::Diverged { .. } => EndReason::Diverged,
+        StopReason::Stagnated { .. } => EndReason::Stagnated,
+        StopReason::Singular { .. } | StopReason::Inconsistent { .. } => EndReason::Singular,
+        StopReason::PrecisionLimit { .. } => EndReason::PrecisionLimit,
+        StopReason::Unsuitable { .. } => EndReason::UnsuitablePreconditioner,
+        StopReason::OutOfMemoryBudget { .. } => EndReason::MemoryBudget,
+        StopReason::Corrupted { .. } => EndReason::Corrupted,
+    }
+}

@@ -1,0 +1,156 @@
+//! Changes and the store, as a session sees them; what is known of them is in `log`.
+
+use tokio::sync::oneshot;
+
+use crate::protocol::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
+use crate::protocol::record::{Checkpoint, SessionRecord};
+use crate::runtime::event::Event;
+use crate::runtime::storage::StorageError;
+use crate::session::effect::{Effect, Timer, UpdateReply};
+use crate::session::messages::SessionError;
+use crate::session::solve::{QuantumReport, SourcedUpdate};
+use crate::session::state::State;
+use crate::session::state::lifecycle::Lifecycle;
+use crate::session::update_log::StoreEvent;
+
+impl State {
+    pub(super) fn on_updates(
+        &mut self,
+        updates: Vec<SourcedUpdate>,
+        reply_to: oneshot::Sender<UpdateReply>,
+    ) {
+        if reply_to.is_closed() {
+            // Who sent them has gone before their turn, and would not learn that they count.
+            return;
+        }
+        if let Some(error) = self.update_rejection() {
+            return self.effects.push(Effect::ReplyToUpdates(reply_to, Err(error)));
+        }
+        if self.log.enqueue(updates, reply_to, self.now, &mut self.effects) {
+            self.record_activity();
+            // While the solve is out they go with its next quantum.
+            self.request_quantum();
+        }
+    }
+
+    /// Why it takes no changes.
+    pub fn update_rejection(&self) -> Option<SessionError> {
+        match &self.lifecycle {
+            _ if !self.stream.live => Some(SessionError::NotLive),
+            Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
+                Some(SessionError::Evicted)
+            }
+            Lifecycle::Ended { reason: EndReason::Draining, .. }
+            | Lifecycle::Ending(EndReason::Draining)
+                if self.log.survives_restart() =>
+            {
+                Some(SessionError::Draining)
+            }
+            Lifecycle::Ended { .. } | Lifecycle::Ending(_) => Some(SessionError::Ended),
+            Lifecycle::Local(_) | Lifecycle::OnWorker(_) | Lifecycle::Lost => None,
+        }
+    }
+
+    /// Changes are back, decided: their senders are answered, and listeners told what was accepted.
+    pub(super) fn complete_updates(&mut self, report: &mut QuantumReport) -> Option<FrameBody> {
+        self.log.on_verdicts(std::mem::take(&mut report.verdicts), self.now, &mut self.effects);
+        let accepted = report.accepted;
+        if accepted.updates == 0 {
+            return None;
+        }
+        self.record(Event::CostsAccepted {
+            session: self.id,
+            system_version: self.published.system_version,
+            updates: accepted.updates,
+            waited: self.now.since(self.log.in_flight_since()),
+        });
+        Some(FrameBody::CostsAccepted(CostsAccepted {
+            updates: accepted.updates,
+            costs: accepted.costs,
+            entries: accepted.entries,
+            new_entries: accepted.new_entries,
+            skipped: 0,
+        }))
+    }
+
+    /// Gives the store what a quantum has written down.
+    pub(super) fn persist(&mut self, report: &mut QuantumReport) {
+        let updates = std::mem::take(&mut report.updates);
+        let cursors = self.advance_cursor(&report.verdicts);
+        match report.checkpoint.take() {
+            // The updates are in it.
+            Some(checkpoint) => self.persist_checkpoint(*checkpoint),
+            None => self.log.persist_updates(updates, cursors, self.now, &mut self.effects),
+        }
+    }
+
+    pub(super) fn persist_checkpoint(&mut self, checkpoint: Checkpoint) {
+        let Some(options) = self.log.stored_options() else { return };
+        let record = SessionRecord {
+            session: self.id,
+            tenant: self.tenant.clone(),
+            opened_at: self.opened_at,
+            is_attached: self.is_attached,
+            options: options.clone(),
+            stream: self.stream.clone(),
+            epochs: self.epochs.clone(),
+            checkpoint,
+        };
+        self.log.persist_checkpoint(record, self.now, &mut self.effects);
+    }
+
+    /// Gives the whole session to a store that had failed: it may be back, and nobody asks later.
+    pub(super) fn persist_after_gap(&mut self) {
+        if let Lifecycle::Local(solve) = &mut self.lifecycle
+            && self.log.has_gap()
+        {
+            let checkpoint = solve.checkpoint();
+            self.persist_checkpoint(checkpoint);
+        }
+    }
+
+    pub(super) fn on_persist_done(&mut self, ticket: u64, result: Result<(), StorageError>) {
+        let event = self.log.on_persist_done(ticket, result, self.now, &mut self.effects);
+        if let StoreEvent::Failed(_) = event {
+            self.cancel_eviction();
+        }
+        // No frame follows an end.
+        if self.has_ended() {
+            return self.log.fail_stranded(self.now, &mut self.effects);
+        }
+        match event {
+            StoreEvent::None => {}
+            StoreEvent::Recovered => {
+                let changed = DurabilityChanged { durable: true, detail: None };
+                self.publish(vec![FrameBody::Durability(changed)]);
+            }
+            StoreEvent::Failed(error) => self.report_store_failure(&error),
+            StoreEvent::DataLost => self.request_quantum(),
+            StoreEvent::Fenced => return self.on_fenced(),
+        }
+        self.refresh_memory();
+        self.advance_eviction();
+    }
+
+    /// Another node goes on with it: nothing more is written, and whoever wants it is sent there.
+    fn on_fenced(&mut self) {
+        self.effects.insert(0, Effect::MarkDeparted);
+        self.end(EndReason::Moved);
+    }
+
+    fn report_store_failure(&mut self, error: &StorageError) {
+        let (is_new, retry) = self.log.record_failure();
+        if is_new {
+            self.record(Event::DurabilityLost { session: self.id, error: error.to_string() });
+            let detail = Some(format!("the store has failed: {error}"));
+            let changed = DurabilityChanged { durable: false, detail };
+            self.publish(vec![FrameBody::Durability(changed)]);
+        }
+        self.effects.extend(retry.map(|after| Effect::SetTimer(Timer::StoreRetry, after)));
+    }
+
+    pub(super) fn retry_store(&mut self) {
+        self.log.retry_store();
+        self.request_quantum();
+    }
+}

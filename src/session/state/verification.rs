@@ -1,0 +1,165 @@
+//! Checks of a session's states that nobody has asked for: when one is due, that it stays within its part
+//! of the session's work, and what the stream says of it.
+//!
+//! The state that a solve ends with needs no check of this kind. The solve looks at all its rows in the quantum
+//! that ends it, which no draw of rows could better.
+
+use std::time::Duration;
+
+use rand::{Rng, RngExt};
+
+use crate::ids::ProbeId;
+use crate::policy::verification::{
+    CheckBudget, DEFAULT_PROBES, JITTER_RANGE, Schedule, can_afford_full_check,
+};
+use crate::protocol::frame::{FrameBody, LastVerification};
+use crate::protocol::stream_options::StreamOptions;
+use crate::protocol::verification::VerificationResult;
+use crate::session::effect::Effect;
+use crate::session::messages::{Challenge, Verification};
+use crate::session::query::ProbeResult;
+use crate::session::state::State;
+
+/// The checks of one session.
+pub struct VerificationState {
+    /// None where the session asked for none.
+    schedule: Option<Schedule>,
+    budget: CheckBudget,
+    /// States of a live session, each of which stands for an iteration: most of its work is none.
+    states: u64,
+    /// Whether one is under way.
+    is_in_flight: bool,
+    last: Option<LastVerification>,
+    /// Names the look at all rows that ends a solve.
+    final_probe_id: ProbeId,
+}
+
+impl VerificationState {
+    pub fn new(stream: &StreamOptions, mut rng: impl Rng) -> Self {
+        let interval = stream.verification_interval;
+        let pace = rng.random_range(JITTER_RANGE);
+        Self {
+            schedule: stream.verification_enabled.then(|| Schedule::every(interval, pace)),
+            budget: CheckBudget::default(),
+            states: 0,
+            is_in_flight: false,
+            last: None,
+            final_probe_id: ProbeId(rng.next_u64()),
+        }
+    }
+
+    /// What the last check found, for a state that meets its tolerance or not.
+    pub fn last(&self, is_settled: bool) -> Option<LastVerification> {
+        self.last.map(|last| LastVerification { verified: last.verified && is_settled, ..last })
+    }
+
+    /// One more state of a live session is announced.
+    pub fn count_state(&mut self) {
+        self.states += 1;
+    }
+
+    /// Whether the session asks itself.
+    pub fn is_in_flight(&self) -> bool {
+        self.is_in_flight
+    }
+
+    fn is_due(&self, iteration: u64) -> bool {
+        let at = iteration + self.states;
+        let is_due = self.schedule.is_some_and(|schedule| schedule.is_due(at));
+        is_due && !self.is_in_flight && self.budget.allows_check()
+    }
+
+    fn record(&mut self, probe: &ProbeResult) {
+        let verified = probe.verdict.verified;
+        if let Some(schedule) = &mut self.schedule {
+            schedule.record_check(probe.iteration + self.states, verified);
+        }
+        self.last = Some(LastVerification {
+            verified,
+            score: probe.verdict.score,
+            checked_version: probe.system_version,
+            checked_iteration: probe.iteration,
+        });
+    }
+}
+
+impl State {
+    /// The session has worked for so long: whether its state is to be checked by now.
+    pub(super) fn verify_if_due(&mut self, work_time: Duration) {
+        self.verification.budget.record_work(work_time);
+        if self.verification.is_due(self.progress.iteration) {
+            self.verify(Challenge::Random { probes: DEFAULT_PROBES });
+        }
+    }
+
+    /// A live session that rests has its state checked with every heartbeat, in full where that is a small
+    /// part of the time: what happens to memory happens to that of the idle, too.
+    pub(super) fn verify_while_idle(&mut self) {
+        let is_enabled = self.verification.schedule.is_some() && !self.verification.is_in_flight;
+        if is_enabled && self.is_quiescent() {
+            let challenge = match can_afford_full_check(
+                self.summary.nonzeros,
+                self.limits.heartbeat_interval,
+            ) {
+                true => Challenge::Exhaustive,
+                false => Challenge::Random { probes: DEFAULT_PROBES },
+            };
+            self.verify(challenge);
+        }
+    }
+
+    fn verify(&mut self, challenge: Challenge) {
+        self.verification.is_in_flight = true;
+        self.effects.push(Effect::Verify { challenge, unknowns: self.summary.unknowns });
+    }
+
+    /// Without an answer, because the session is ending or too much is asked of it, it is due again.
+    pub(super) fn on_verified(&mut self, verification: Option<Verification>) {
+        self.verification.is_in_flight = false;
+        let Some(verification) = verification else { return };
+        self.verification.budget.record_check(verification.state.elapsed);
+        if self.has_ended() {
+            return;
+        }
+        self.verification.record(&verification.state);
+        let result = VerificationResult::from(verification);
+        self.publish(vec![FrameBody::VerificationResult(Box::new(result))]);
+    }
+
+    /// The frame that says what a look at all rows of the state came to that the solve has come to.
+    pub(super) fn verification_frame(&mut self, state: ProbeResult) -> FrameBody {
+        self.verification.record(&state);
+        let verification = Verification {
+            probe_id: self.verification.final_probe_id,
+            state,
+            is_exhaustive: true,
+            escalated: false,
+        };
+        FrameBody::VerificationResult(Box::new(verification.into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::ids::NodeId;
+    use crate::runtime::entropy::Entropy;
+
+    #[test]
+    fn verification_schedule_is_jittered_across_sessions() {
+        let entropy = Entropy::seeded(5, NodeId(0));
+        let mut due = BTreeMap::<u64, usize>::new();
+        for session in 0..1_000 {
+            let rng = entropy.stream(&format!("checks of {session}"));
+            let mut checks = VerificationState::new(&StreamOptions::default(), rng);
+            checks.budget.record_work(Duration::from_secs(1));
+            let first = (0..).find(|&iteration| checks.is_due(iteration));
+            *due.entry(first.expect("it is checked")).or_default() += 1;
+        }
+        // Evenly over 40 iterations: 25 each, and five standard deviations.
+        assert!(due.keys().all(|first| (80..=120).contains(first)), "{due:?}");
+        assert!(due.values().all(|count| *count <= 50), "{due:?}");
+    }
+}

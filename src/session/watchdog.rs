@@ -1,0 +1,66 @@
+//! Watches one listener of a session: tells the session when it has gone, and gives it up when it takes
+//! nothing for too long.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use actix::Recipient;
+use futures_util::future::{Either, select};
+
+use crate::ids::{SessionId, SubscriptionId};
+use crate::runtime::environment::Environment;
+use crate::runtime::event::{Event, LeaveReason};
+use crate::session::messages::SubscriberGone;
+use crate::stream::frame_channel::SubscriberMonitor;
+
+/// Who is watched, and who wants to know.
+pub struct SubscriberWatchdog {
+    pub session: SessionId,
+    pub subscription: SubscriptionId,
+    pub monitor: SubscriberMonitor,
+    pub gone: Recipient<SubscriberGone>,
+}
+
+impl SubscriberWatchdog {
+    /// Resolves when there is nothing left to watch and the session knows it.
+    pub async fn run(self, environment: Environment, stall_timeout: Duration) {
+        let Self { session, subscription, monitor, gone } = self;
+        let recorder = &environment.recorder;
+        recorder.record(Event::SubscriberJoined { session, subscription });
+        let cause = wait_for_disconnect(&monitor, &environment, stall_timeout).await;
+        let count = monitor.conflated();
+        if count > 0 {
+            recorder.record(Event::FramesConflated { session, subscription, count });
+        }
+        recorder.record(Event::SubscriberLeft { session, subscription, cause });
+        gone.do_send(SubscriberGone { subscription, cause });
+    }
+}
+
+/// Resolves when a listener has left, or has taken nothing for `stall_timeout`; it is cut off then.
+pub async fn wait_for_disconnect(
+    monitor: &SubscriberMonitor,
+    environment: &Environment,
+    stall_timeout: Duration,
+) -> LeaveReason {
+    let clock = &environment.clock;
+    let (mut last_writes, mut last_progress) = (0, clock.now());
+    let mut closed = pin!(monitor.closed());
+    loop {
+        // Four looks per limit, so that a listener is ended at most a quarter late.
+        let next_check = pin!(clock.sleep(stall_timeout / 4));
+        match select(closed.as_mut(), next_check).await {
+            Either::Left((true, _)) => return LeaveReason::Completed,
+            Either::Left((false, _)) if monitor.is_interrupted() => return LeaveReason::Aborted,
+            Either::Left((false, _)) => return LeaveReason::Disconnected,
+            Either::Right(((), _)) => {}
+        }
+        let (now, writes) = (clock.now(), monitor.write_count());
+        if monitor.is_idle() || writes != last_writes {
+            (last_writes, last_progress) = (writes, now);
+        } else if now.since(last_progress) >= stall_timeout {
+            monitor.abort();
+            return LeaveReason::Stalled;
+        }
+    }
+}

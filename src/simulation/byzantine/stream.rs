@@ -1,0 +1,129 @@
+//! A connection of a liar: turns bytes into messages for it, and what it says back into bytes.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::runtime::links::ByteStream;
+use crate::swarm::chunk::{
+    ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk,
+};
+use crate::swarm::message::Message;
+
+use super::Interceptor;
+
+/// A version and a lease come before the first piece.
+const HANDSHAKE_BYTES: usize = 8;
+
+/// What is written leaves with the next flush.
+pub struct ByzantineStream {
+    inner: Box<dyn ByteStream>,
+    interceptor: Interceptor,
+    incoming: Decoder,
+    outgoing: Decoder,
+    unsent: Vec<u8>,
+}
+
+/// Reads one direction.
+struct Decoder {
+    handshake_bytes_left: usize,
+    buffer: BytesMut,
+    chunks: ChunkReader,
+}
+
+impl ByzantineStream {
+    pub(super) fn new(inner: Box<dyn ByteStream>, interceptor: Interceptor) -> Self {
+        Self {
+            inner,
+            interceptor,
+            incoming: Decoder::new(),
+            outgoing: Decoder::new(),
+            unsent: vec![],
+        }
+    }
+
+    fn enqueue(&mut self, message: &Message) {
+        let bytes = message.to_bytes(MAX_MESSAGE_BYTES).expect("worlds are small");
+        let mut chunks = bytes.chunks(MAX_CHUNK_BYTES);
+        while let Some(chunk) = chunks.next() {
+            let kind = if chunks.len() == 0 { ChunkKind::LastPart } else { ChunkKind::Part };
+            write_chunk(&mut self.unsent, kind, chunk);
+        }
+    }
+}
+
+impl Decoder {
+    fn new() -> Self {
+        let chunks = ChunkReader::new(MAX_MESSAGE_BYTES);
+        Self { handshake_bytes_left: HANDSHAKE_BYTES, buffer: BytesMut::new(), chunks }
+    }
+
+    /// Gives back those of the bytes that belong to the greeting.
+    fn feed<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
+        let (handshake, rest) = bytes.split_at(self.handshake_bytes_left.min(bytes.len()));
+        self.handshake_bytes_left -= handshake.len();
+        self.buffer.extend_from_slice(rest);
+        handshake
+    }
+
+    fn next(&mut self) -> Option<Message> {
+        let bytes = self.chunks.next_message(&mut self.buffer).expect("a node has written it")?;
+        Some(Message::from_bytes(&bytes).expect("a node has written it"))
+    }
+}
+
+impl AsyncRead for ByzantineStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (stream, before) = (self.get_mut(), buffer.filled().len());
+        ready!(Pin::new(&mut stream.inner).poll_read(context, buffer))?;
+        stream.incoming.feed(&buffer.filled()[before..]);
+        while let Some(message) = stream.incoming.next() {
+            stream.interceptor.on_incoming(message);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for ByzantineStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let stream = self.get_mut();
+        stream.unsent.extend(stream.outgoing.feed(bytes));
+        while let Some(message) = stream.outgoing.next() {
+            stream
+                .interceptor
+                .rewrite_outgoing(message)
+                .iter()
+                .for_each(|message| stream.enqueue(message));
+        }
+        if stream.unsent.is_empty() {
+            // The decoder drops signs of life. A silent liar, too, keeps its connection.
+            write_chunk(&mut stream.unsent, ChunkKind::Ping, &[]);
+        }
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Self { inner, unsent, .. } = self.get_mut();
+        while !unsent.is_empty() {
+            let sent = ready!(Pin::new(&mut *inner).poll_write(context, unsent))?;
+            unsent.drain(..sent);
+        }
+        Pin::new(inner).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.as_mut().poll_flush(context))?;
+        Pin::new(&mut self.inner).poll_shutdown(context)
+    }
+}

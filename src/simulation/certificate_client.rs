@@ -1,0 +1,127 @@
+//! The part of a client that asks for certificates: now and then while it sends updates, and until it has them when its
+//! session has come to rest. The [`Auditor`] judges whether they are true.
+
+use std::time::Duration;
+
+use crate::ids::{SessionId, SystemVersion};
+use crate::node::NodeError;
+use crate::policy::invariants::Invariant;
+use crate::protocol::certificate::Statement;
+use crate::protocol::certification::{CertificateRequest, Freshness};
+use crate::runtime::clock::Clock;
+use crate::simulation::audit::Auditor;
+use crate::simulation::findings::{CheckFailure, SharedFindings};
+use crate::simulation::pool::MachinePool;
+use crate::simulation::trace::Trace;
+
+/// How long one request may wait, and the pause before it is repeated.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
+/// A routine certificate may take a ballot that runs into its deadline, a pause, and the next ballot.
+const MAX_ROUTINE_WAIT: Duration = Duration::from_secs(7);
+const MAX_FRESH_WAIT: Duration = Duration::from_millis(400);
+
+#[derive(Clone)]
+pub struct CertificateClient {
+    pub label: String,
+    pub session: SessionId,
+    pub auditor: Auditor,
+    pub machines: MachinePool,
+    pub clock: Clock,
+    pub trace: Trace,
+    pub findings: SharedFindings,
+}
+
+impl CertificateClient {
+    /// After every third update it asks for the latest certificate and for a fresh one. The sender does not wait for them.
+    pub fn after_update(&self, index: usize) {
+        if index % 3 == 1 {
+            for freshness in
+                [Freshness::AtLeast(None), Freshness::Fresh(format!("update {}", index + 1))]
+            {
+                let client = self.clone();
+                actix_rt::spawn(async move { client.fetch(freshness).await });
+            }
+        }
+    }
+
+    /// The session is at rest. It has to get a certificate unasked, and then a fresh one.
+    pub async fn final_check(&self) {
+        self.await_certificate(Freshness::AtLeast(None), MAX_ROUTINE_WAIT).await;
+        self.await_certificate(Freshness::Fresh("at rest".to_owned()), MAX_FRESH_WAIT).await;
+    }
+
+    /// Asks until the present version is certified. The wait counts from the last fault, or the last lie of the owner.
+    /// Lies of witnesses excuse nothing.
+    async fn await_certificate(&self, freshness: Freshness, max_wait: Duration) {
+        let started = self.clock.now();
+        while let Some(version) = self.current_version().await {
+            let is_acceptable = |statement: Statement| {
+                statement.session_id == self.session
+                    && statement.system_version >= version
+                    && !matches!(&freshness, Freshness::Fresh(nonce) if *nonce != statement.nonce)
+            };
+            if self.fetch(freshness.clone()).await.is_some_and(is_acceptable) {
+                self.log("is certified at rest".to_owned());
+                return self.record_check(Invariant::NoFalseCertificates, None);
+            }
+            let since = self.auditor.last_owner_fault_at(self.session, version);
+            if self.machines.healthy_time_since(started.max(since)) > max_wait {
+                let detail =
+                    format!("version {} has no certificate after {max_wait:?} at rest", version.0);
+                return self.record_check(
+                    Invariant::NoFalseCertificates,
+                    Some((Invariant::NoFalseCertificates, detail)),
+                );
+            }
+            self.clock.sleep(REQUEST_TIMEOUT).await;
+        }
+    }
+
+    /// None if the session is gone.
+    async fn current_version(&self) -> Option<SystemVersion> {
+        loop {
+            let process = self.machines.process().await;
+            match self.machines.call(&process, process.node.status(self.session)).await {
+                Some(Ok(status)) => return Some(status.system_version),
+                Some(Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })) => {
+                    return None;
+                }
+                Some(Err(_)) | None => self.clock.sleep(REQUEST_TIMEOUT).await,
+            }
+        }
+    }
+
+    /// What is certified, if anything is.
+    async fn fetch(&self, freshness: Freshness) -> Option<Statement> {
+        let kind = if matches!(freshness, Freshness::Fresh(_)) { "fresh" } else { "latest" };
+        let request =
+            CertificateRequest { freshness, include_solution: true, timeout: REQUEST_TIMEOUT };
+        let process = self.machines.process().await;
+        let result =
+            self.machines.call(&process, process.node.certify(self.session, request)).await?;
+        let response = result.inspect_err(|error| self.log(format!("{kind}: {error}"))).ok()?;
+        let outcomes: Vec<_> =
+            response.validators.iter().map(|validator| validator.outcome).collect();
+        let Some(certificate) = response.certificate else {
+            self.log(format!("{kind}: none, {outcomes:?}"));
+            return None;
+        };
+        self.log(format!(
+            "{kind}: version {}, {outcomes:?}",
+            certificate.statement.system_version.0
+        ));
+        self.record_check(
+            Invariant::QuorumsAreValid,
+            self.auditor.observe_certificate(&certificate),
+        );
+        Some(certificate.statement)
+    }
+
+    fn record_check(&self, checked: Invariant, failure: Option<CheckFailure>) {
+        self.findings.borrow_mut().record(&[checked], &self.label, failure);
+    }
+
+    fn log(&self, message: String) {
+        self.trace.log(self.clock.now(), &self.label, message);
+    }
+}

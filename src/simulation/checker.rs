@@ -1,0 +1,343 @@
+//! Judges one session from outside: keeps a system of its own, makes the changes that the client sent, and
+//! compares what the session says with it. Shares nothing with the engine but the system as it was sent.
+//!
+//! What must hold is listed by name in `policy::invariants`.
+
+use std::collections::BTreeMap;
+
+use weir_solver::advanced::LinearSystem;
+use weir_solver::{BoundKind, Change, ErrorBound, Update};
+
+use crate::policy::invariants::Invariant;
+use crate::protocol::certificate::Digest;
+use crate::protocol::frame::{EndReason, Frame, FrameBody};
+use crate::protocol::keys::Hex;
+use crate::session::messages::SolutionState;
+use crate::simulation::findings::CheckFailure;
+
+/// Larger systems are judged by their residual alone: a solve takes n³ / 3.
+const MAX_DENSE_ORDER: usize = 150;
+
+/// By how much of what is allowed two residuals of one state may differ, beside the rounding of their terms.
+const RELATIVE_SLACK: f64 = 1e-6;
+
+/// The system as a client knows it.
+#[derive(Debug, Clone)]
+pub struct ReferenceModel {
+    /// By row and column.
+    entries: BTreeMap<(usize, usize), f64>,
+    rhs: Vec<f64>,
+    tolerance: f64,
+}
+
+impl ReferenceModel {
+    pub fn new(system: &LinearSystem, tolerance: f64) -> Self {
+        let mut entries = BTreeMap::new();
+        for row in 0..system.order() {
+            let (cols, values) = system.rows().row(row);
+            let positions = cols.iter().map(|&col| (row, col as usize));
+            entries.extend(positions.zip(values.iter().copied()));
+        }
+        Self { entries, rhs: system.rhs().to_vec(), tolerance }
+    }
+
+    /// Makes a change that the session has accepted.
+    pub fn apply(&mut self, update: &Update) {
+        let new_value = |apply: Change, current: f64| match apply {
+            Change::Set(value) => value,
+            Change::Add(added) => current + added,
+        };
+        for edit in update.rhs() {
+            let current = &mut self.rhs[edit.position.row];
+            *current = new_value(edit.change, *current);
+        }
+        for edit in update.entries() {
+            let current = self.entries.entry((edit.position.row, edit.position.col)).or_default();
+            *current = new_value(edit.change, *current);
+        }
+    }
+
+    /// `b − A x`.
+    pub fn residual_rows(&self, x: &[f64]) -> Vec<f64> {
+        let mut residual = self.rhs.clone();
+        self.entries.iter().for_each(|(&(row, col), value)| residual[row] -= value * x[col]);
+        residual
+    }
+
+    /// `‖b − A x‖₂`, and by how much rounding may have it wrong.
+    fn residual(&self, x: &[f64]) -> (f64, f64) {
+        let mut terms = self.rhs.clone();
+        for (&(row, col), value) in &self.entries {
+            terms[row] = terms[row].abs() + (value * x[col]).abs();
+        }
+        (norm(&self.residual_rows(x)), 32.0 * f64::EPSILON * norm(&terms))
+    }
+
+    /// Lower bounds of `‖b − A x‖₂` and of its ratio to `‖b‖₂`.
+    pub fn residual_lower_bounds(&self, x: &[f64]) -> [f64; 2] {
+        let ((found, rounding), scale) = (self.residual(x), norm(&self.rhs));
+        [found - rounding, (found - rounding) / if scale == 0.0 { 1.0 } else { scale }]
+    }
+
+    /// Of `A` and `b`, as certificates name them.
+    pub fn digests(&self) -> [Digest; 2] {
+        let mut hasher = blake3::Hasher::new();
+        for (&(row, col), value) in self.entries.iter().filter(|(_, value)| **value != 0.0) {
+            hasher
+                .update(&(row as u32).to_le_bytes())
+                .update(&(col as u32).to_le_bytes())
+                .update(&value.to_le_bytes());
+        }
+        [Hex(hasher.finalize().into()), vector_digest(&self.rhs)]
+    }
+
+    /// What [`judge`](Self::judge) looks at.
+    pub fn checked_invariants(state: &SolutionState) -> &'static [Invariant] {
+        const ALL: [Invariant; 4] = [
+            Invariant::AcknowledgedUpdatesSurvive,
+            Invariant::UpdatesApplyOnce,
+            Invariant::ResidualsAreTrue,
+            Invariant::SolutionsAreCorrect,
+        ];
+        if proven_bound(state).is_some() { &ALL } else { &ALL[..3] }
+    }
+
+    /// What is wrong with a state that is said to be of this system.
+    pub fn check(&self, state: &SolutionState) -> Option<CheckFailure> {
+        let (found, rounding) = self.residual(&state.x);
+        let allowed = self.tolerance * norm(&self.rhs);
+        let slack = RELATIVE_SLACK * allowed + rounding;
+        if state.converged && found > allowed + slack {
+            let detail =
+                format!("{found:e} is left of a solved system, at most {allowed:e} may be");
+            return Some((Invariant::AcknowledgedUpdatesSurvive, detail));
+        }
+        if (found - state.residual_norm).abs() > slack + RELATIVE_SLACK * found {
+            let detail = format!("{found:e} is left, {:e} is said to be", state.residual_norm);
+            return Some((Invariant::ResidualsAreTrue, detail));
+        }
+        self.check_error_bound(state)
+    }
+
+    /// Whether `x` is as near to the solution as its bound says.
+    fn check_error_bound(&self, state: &SolutionState) -> Option<CheckFailure> {
+        let bound = proven_bound(state)?;
+        let solution = (self.rhs.len() <= MAX_DENSE_ORDER).then(|| self.solve_dense())??;
+        let errors = solution.iter().zip(state.x.iter()).map(|(exact, x)| (exact - x).abs());
+        let error = errors.fold(0.0, f64::max);
+        let size = solution.iter().fold(0.0_f64, |size, x| size.max(x.abs()));
+        // The judge rounds, too.
+        (error > bound.absolute + 1e-12 * size).then(|| {
+            let detail = format!("x is off by {error:e}, proven is at most {:e}", bound.absolute);
+            (Invariant::SolutionsAreCorrect, detail)
+        })
+    }
+
+    /// By elimination with row pivoting; none where a pivot vanishes.
+    fn solve_dense(&self) -> Option<Vec<f64>> {
+        let n = self.rhs.len();
+        let mut rows = vec![vec![0.0; n + 1]; n];
+        for (&(row, col), &value) in &self.entries {
+            rows[row][col] = value;
+        }
+        rows.iter_mut().zip(&self.rhs).for_each(|(row, &b)| row[n] = b);
+        for k in 0..n {
+            let pivot = (k..n).max_by(|&i, &j| rows[i][k].abs().total_cmp(&rows[j][k].abs()))?;
+            rows.swap(k, pivot);
+            let (done, remaining) = rows.split_at_mut(k + 1);
+            let pivot = &done[k];
+            if pivot[k] == 0.0 {
+                return None;
+            }
+            for row in remaining {
+                let factor = row[k] / pivot[k];
+                row[k..].iter_mut().zip(&pivot[k..]).for_each(|(entry, p)| *entry -= factor * p);
+            }
+        }
+        let mut x = vec![0.0; n];
+        for row in (0..n).rev() {
+            let sum: f64 = (row + 1..n).map(|col| rows[row][col] * x[col]).sum();
+            x[row] = (rows[row][n] - sum) / rows[row][row];
+        }
+        Some(x)
+    }
+}
+
+/// What a frame says about a session's memory that may not be said of one in which all is as it was written.
+pub fn corruption_claim(frame: &Frame) -> Option<String> {
+    match &frame.body {
+        FrameBody::VerificationResult(result) => {
+            let row = result.faults.first_row?;
+            Some(format!("row {row} is said not to be what it was"))
+        }
+        FrameBody::End(end) if end.reason == EndReason::Corrupted => {
+            Some("it is said to have ended because its memory was altered".to_owned())
+        }
+        _ => None,
+    }
+}
+
+/// Whether a frame says that something is wrong with a session, whatever it is taken for.
+pub fn is_warning(frame: &Frame) -> bool {
+    corruption_claim(frame).is_some() || matches!(frame.body, FrameBody::Correction(_))
+}
+
+/// Of a vector, as certificates name it.
+pub fn vector_digest(values: &[f64]) -> Digest {
+    let bytes: Vec<_> = values.iter().map(|value| (value + 0.0).to_le_bytes()).collect();
+    Hex(blake3::hash(bytes.as_flattened()).into())
+}
+
+fn norm(values: &[f64]) -> f64 {
+    values.iter().map(|value| value * value).sum::<f64>().sqrt()
+}
+
+/// Counts the frames of one stream.
+#[derive(Debug, Default)]
+pub struct SequenceChecker {
+    last: u64,
+    missing: u64,
+    conflated: u64,
+    /// The listener knows that it has not had everything.
+    gap_reported: bool,
+}
+
+impl SequenceChecker {
+    /// What is wrong with the next frame.
+    pub fn check_frame(&mut self, frame: &Frame) -> Option<CheckFailure> {
+        let number = frame.sequence.0;
+        self.gap_reported |= matches!(
+            frame.body,
+            FrameBody::Snapshot(_) | FrameBody::Gap(_) | FrameBody::Restored(_)
+        );
+        // These repeat the number of the frame that they stand for.
+        if matches!(frame.body, FrameBody::Snapshot(_) | FrameBody::Gap(_)) {
+            self.last = self.last.max(number);
+            return None;
+        }
+        // So do the ends that the listener's own node makes.
+        if let FrameBody::End(end) = &frame.body
+            && matches!(end.reason, EndReason::Draining | EndReason::Lost | EndReason::MemoryBudget)
+            && number == self.last
+        {
+            return None;
+        }
+        if number <= self.last {
+            let detail = format!("frame {number} comes after frame {}", self.last);
+            return Some((Invariant::FramesAreNumbered, detail));
+        }
+        if self.last > 0 {
+            self.missing += number - self.last - 1;
+        }
+        self.last = number;
+        self.conflated += match &frame.body {
+            FrameBody::IterationUpdate(update) => update.skipped,
+            FrameBody::CostsAccepted(accepted) => accepted.skipped,
+            FrameBody::ConvergenceSignal(signal) => signal.skipped,
+            _ => 0,
+        };
+        None
+    }
+
+    /// What is wrong with a stream that has come to its end.
+    pub fn check_complete(&self) -> Option<CheckFailure> {
+        let Self { missing, conflated, gap_reported, .. } = self;
+        (missing != conflated && !gap_reported).then(|| {
+            let detail =
+                format!("{missing} frames are missing, {conflated} were said to be replaced");
+            (Invariant::FramesAreNumbered, detail)
+        })
+    }
+
+    /// The first frame that was not had.
+    pub fn next_sequence(&self) -> u64 {
+        self.last + 1
+    }
+}
+
+fn proven_bound(state: &SolutionState) -> Option<ErrorBound> {
+    let bound = state.accuracy.as_ref()?.error_bound;
+    (bound.kind == BoundKind::Proven).then_some(bound)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use weir_solver::{Accuracy, ErrorBound, gallery};
+
+    use super::*;
+    use crate::ids::{FrameSequence, SessionId, SystemVersion};
+    use crate::protocol::frame::CostsAccepted;
+    use crate::protocol::timestamp::Timestamp;
+
+    fn state(x: Vec<f64>, residual_norm: f64, absolute: f64) -> SolutionState {
+        SolutionState {
+            system_version: SystemVersion(1),
+            iteration: 1,
+            residual_norm,
+            relative_residual: 0.0,
+            converged: true,
+            accuracy: Some(Accuracy::from_bound(ErrorBound {
+                kind: BoundKind::Proven,
+                absolute,
+                relative: None,
+            })),
+            x: Arc::new(x),
+        }
+    }
+
+    #[test]
+    fn detects_lost_update_wrong_residual_and_wrong_bound() {
+        let system = gallery::resistor_grid(5, 3).unwrap();
+        let before = ReferenceModel::new(&system, 1e-8);
+        let mut after = before.clone();
+        let mut update = Update::default();
+        update.edit_rhs(3, Change::Add(0.5), None);
+        update.edit_entry(2, 2, Change::Add(0.25), None);
+        after.apply(&update);
+        let (old, new) = (before.solve_dense().unwrap(), after.solve_dense().unwrap());
+        assert_eq!(before.check(&state(old.clone(), 0.0, 1e-9)), None);
+        assert_eq!(after.check(&state(new.clone(), 0.0, 1e-9)), None);
+        let violated = |failure: Option<CheckFailure>| failure.unwrap().0;
+        let lost = violated(after.check(&state(old, 0.0, 1e-9)));
+        assert_eq!(lost, Invariant::AcknowledgedUpdatesSurvive);
+        let wrong_residual = violated(after.check(&state(new.clone(), 1e-9, 1e-9)));
+        assert_eq!(wrong_residual, Invariant::ResidualsAreTrue);
+        // Near enough to be called solved, and further off than a bound may say.
+        let near: Vec<f64> = new.iter().map(|x| x * (1.0 + 1e-10)).collect();
+        let (residual, _) = after.residual(&near);
+        assert_eq!(after.check(&state(near.clone(), residual, 1e-6)), None);
+        let wrong_bound = violated(after.check(&state(near, residual, 1e-14)));
+        assert_eq!(wrong_bound, Invariant::SolutionsAreCorrect);
+    }
+
+    fn accepted(number: u64, skipped: u64) -> Frame {
+        Frame {
+            session_id: SessionId::from_random_bits(1),
+            sequence: FrameSequence(number),
+            timestamp: Timestamp { unix_microseconds: 0 },
+            system_version: SystemVersion(0),
+            body: FrameBody::CostsAccepted(CostsAccepted { skipped, ..CostsAccepted::default() }),
+        }
+    }
+
+    #[test]
+    fn detects_duplicate_and_missing_frames() {
+        let check = |frames: &[(u64, u64)], is_valid: bool| {
+            let mut checker = SequenceChecker::default();
+            let failures = frames
+                .iter()
+                .filter_map(|&(n, skipped)| checker.check_frame(&accepted(n, skipped)));
+            assert_eq!(
+                failures.count() == 0 && checker.check_complete().is_none(),
+                is_valid,
+                "{frames:?}"
+            );
+        };
+        check(&[(1, 0), (2, 0), (5, 2)], true);
+        check(&[(1, 0), (2, 0), (5, 1)], false);
+        check(&[(1, 0), (2, 0), (2, 0)], false);
+        check(&[(1, 0), (3, 0), (2, 0)], false);
+    }
+}

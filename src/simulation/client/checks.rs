@@ -1,0 +1,133 @@
+//! What a listener holds against its frames, the end of its stream, and its node.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use weir_solver::Accuracy;
+
+use super::Client;
+use crate::ids::SessionId;
+use crate::policy::invariants::Invariant;
+use crate::protocol::frame::{EndReason, Frame, FrameBody, Solution};
+use crate::session::messages::SolutionState;
+use crate::simulation::checker::{ReferenceModel, SequenceChecker, corruption_claim, is_warning};
+use crate::simulation::machine::Process;
+use crate::stream::outbound_queue::FrameBatch;
+
+/// A node that has grown beyond its limit is within it again after this long.
+const MEMORY_GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Compares a frame with what it must be.
+    pub(super) fn check_frame(
+        &self,
+        frame: &Frame,
+        checker: &mut SequenceChecker,
+        model: &ReferenceModel,
+    ) {
+        if frame.sequence.0 < checker.next_sequence()
+            && self.machines.may_have_lost(frame.session_id)
+        {
+            // Nobody knows any more how often it had been restored.
+            *checker = SequenceChecker::default();
+        }
+        self.record_check(&[Invariant::FramesAreNumbered], checker.check_frame(frame));
+        if let FrameBody::Solution(solution) = &frame.body
+            && frame.system_version.0 == 0
+        {
+            let state = solution_state(frame, solution);
+            self.record_check(ReferenceModel::checked_invariants(&state), model.check(&state));
+        }
+    }
+
+    /// Numbers may be suspected to be altered only where some were.
+    pub(super) fn check_no_false_alarm(&mut self, frame: &Frame) {
+        self.was_warned |= is_warning(frame);
+        if let FrameBody::VerificationResult(_) | FrameBody::End(_) = frame.body {
+            let is_corrupted = self.corrupted_for(frame.session_id).is_some();
+            let failure = corruption_claim(frame).filter(|_| !is_corrupted);
+            let failure = failure.map(|detail| (Invariant::DriftIsDetected, detail));
+            self.record_check(&[Invariant::DriftIsDetected], failure);
+        }
+    }
+
+    /// The client needs nothing more: numbers that were altered must have been noticed.
+    pub(super) fn check_corruption_detected(&self, last: &FrameBatch) {
+        let session = last.frames().next().map(|frame| frame.session_id);
+        let corrupted_for = session.and_then(|session| self.corrupted_for(session));
+        let Some(corrupted_for) = corrupted_for else { return };
+        // A solve is looked at in full when it ends, who rests from time to time.
+        let is_overdue =
+            self.plan.costs.is_none() || corrupted_for > 2 * self.machines.memory_check_interval();
+        let failure = (is_overdue && !self.was_warned).then(|| {
+            let detail = "numbers in its memory were altered, and nobody said so".to_owned();
+            (Invariant::DriftIsDetected, detail)
+        });
+        self.record_check(&[Invariant::DriftIsDetected], failure);
+    }
+
+    fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
+        self.machines.corrupted_for(session)
+    }
+
+    /// What a node holds is within its limit, or soon is again.
+    pub(super) async fn check_memory(&self, process: &Process) {
+        for is_last in [false, true] {
+            let request = self.machines.call(process, process.node.health());
+            let Some(Ok(status)) = request.await else { return };
+            let (used, limit) = (status.memory_usage_mb, status.memory_limit_mb);
+            if used <= limit {
+                return self.record_check(&[Invariant::MemoryIsBounded], None);
+            }
+            if is_last {
+                let detail = format!("it holds {used} MB, its limit is {limit} MB");
+                let failure = Some((Invariant::MemoryIsBounded, detail));
+                return self.record_check(&[Invariant::MemoryIsBounded], failure);
+            }
+            self.clock.sleep(MEMORY_GRACE_PERIOD).await;
+        }
+    }
+
+    /// A node that lives has ended a stream, for this reason or without an end frame.
+    pub(super) fn check_stream_end(
+        &self,
+        process: &Process,
+        session: SessionId,
+        end: Option<EndReason>,
+    ) {
+        if !process.is_clustered() {
+            return;
+        }
+        let is_durable =
+            self.machines.stored_epoch(session).is_some() && !self.machines.may_have_lost(session);
+        let may_end = match end {
+            None => process.is_draining() || self.socket.aborted().now_or_never().is_some(),
+            Some(EndReason::Draining) => process.is_draining(),
+            Some(EndReason::Moved | EndReason::Evicted) => false,
+            Some(EndReason::Lost) => self.is_deleting || !is_durable,
+            // The session itself has ended.
+            Some(_) => true,
+        };
+        let failure = (!may_end).then(|| {
+            let node = self.machines.machine(process).name();
+            let reason = end.map_or("no end frame", EndReason::as_str);
+            (Invariant::StreamsContinue, format!("its stream at {node} ends: {reason}"))
+        });
+        self.record_check(&[Invariant::StreamsContinue], failure);
+    }
+}
+
+fn solution_state(frame: &Frame, solution: &Solution) -> SolutionState {
+    let Solution { iteration, residual_norm, relative_residual, converged, accuracy, x, .. } =
+        solution.clone();
+    let system_version = frame.system_version;
+    SolutionState {
+        system_version,
+        iteration,
+        residual_norm,
+        relative_residual,
+        converged,
+        accuracy: accuracy.map(|accuracy| Accuracy::from_bound(accuracy.error_bound)),
+        x,
+    }
+}

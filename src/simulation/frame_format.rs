@@ -1,0 +1,103 @@
+//! Frames as a trace tells them.
+
+use crate::ids::SystemVersion;
+use crate::protocol::frame::{CorrectionApplied, Frame, FrameBody};
+
+/// Which version is solved, where it is one before the frame's.
+fn settled_suffix(frame: &Frame, settled: Option<SystemVersion>) -> String {
+    match settled.filter(|version| *version < frame.system_version) {
+        Some(version) => format!(", solves version {}", version.0),
+        None => String::new(),
+    }
+}
+
+/// One frame as a person reads it, numbers to three digits, without `x`.
+pub fn describe(frame: &Frame) -> String {
+    let name = frame.body.type_name();
+    let sequence = frame.sequence.0;
+    let details = match &frame.body {
+        FrameBody::SessionOpened(opened) => format!(
+            "{} asked, {} with {} chosen",
+            opened.method_requested, opened.method, opened.preconditioner
+        ),
+        FrameBody::Prepared(prepared) => prepared.description.clone(),
+        FrameBody::IterationUpdate(update) => {
+            let skipped = match update.skipped {
+                0 => String::new(),
+                count => format!(", {count} skipped"),
+            };
+            format!(
+                "iteration {} residual {:.2e}{skipped}{}",
+                update.iteration,
+                update.residual_norm,
+                settled_suffix(
+                    frame,
+                    update.live.and_then(|live| live.settled).map(|it| it.version)
+                ),
+            )
+        }
+        FrameBody::CostsAccepted(accepted) => format!(
+            "{} updates up to version {}: {} costs, {} entries",
+            accepted.updates, frame.system_version.0, accepted.costs, accepted.entries
+        ),
+        FrameBody::MethodChanged(changed) => format!("{} to {}", changed.from, changed.to),
+        FrameBody::Restored(restored) => {
+            format!("version {} for the {}. time", restored.durable_version.0, restored.epoch)
+        }
+        FrameBody::Durability(changed) => match &changed.detail {
+            Some(detail) => detail.clone(),
+            None => "durable".to_owned(),
+        },
+        FrameBody::Correction(correction) => describe_correction(correction),
+        FrameBody::ConvergenceSignal(signal) => format!(
+            "residual {:.2e} threshold {:.2e} converged {}{}",
+            signal.current_state.residual_norm,
+            signal.criteria.residual_threshold,
+            signal.converged,
+            settled_suffix(frame, signal.settled_version),
+        ),
+        FrameBody::VerificationResult(result) => format!(
+            "verified {} at version {} iteration {}: {} of {} rows, score {:.3}{}",
+            result.verified,
+            result.checked_version.0,
+            result.iteration,
+            result.rows_probed,
+            result.unknowns,
+            result.verification_score,
+            if result.escalated { ", escalated" } else { "" },
+        ),
+        FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
+            format!("residual {:.2e}", solution.residual_norm)
+        }
+        FrameBody::Gap(gap) => {
+            format!("from {}, goes on after {}", gap.from_sequence.0, gap.continues_after.0)
+        }
+        FrameBody::Heartbeat(heartbeat) => format!("iteration {}", heartbeat.iteration),
+        FrameBody::Error { problem: error } => error.detail.clone(),
+        FrameBody::End(end) => {
+            format!("{} after {} iterations", end.reason.as_str(), end.iterations)
+        }
+    };
+    format!("#{sequence} {name}: {details}")
+}
+
+fn describe_correction(
+    CorrectionApplied { cause, action, effect, .. }: &CorrectionApplied,
+) -> String {
+    let severity = cause.severity.map_or_else(String::new, |severity| format!(" of {severity:.3}"));
+    let norm = match (effect.tracked_residual_norm, effect.residual_norm) {
+        (Some(tracked), Some(norm)) => format!("residual {tracked:.2e} to {norm:.2e}, "),
+        (None, Some(norm)) => format!("residual {norm:.2e}, "),
+        (_, None) => String::new(),
+    };
+    let weight = effect.damping.map_or_else(String::new, |weight| format!(", weight {weight:.3}"));
+    let repaired = match effect.repaired_rows {
+        0 => String::new(),
+        rows => format!(", {rows} rows repaired"),
+    };
+    let (action, cause) = (action.as_str(), cause.kind.as_str());
+    let (method, preconditioner) = (effect.method, effect.preconditioner);
+    format!(
+        "{action} for {cause}{severity}: {norm}{method} with {preconditioner}{weight}{repaired}"
+    )
+}

@@ -1,0 +1,112 @@
+//! What befalls the insides of a simulated node: memory that does not keep what was written, workers that
+//! fail, a machine that is slow for a while. Owns what strikes whom, and when.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use weir_solver::advanced::MemoryFault;
+
+use crate::ids::SessionId;
+use crate::runtime::environment::FaultInjector;
+use crate::runtime::moment::Moment;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::simulation::session_plan::MemoryFaultPlan;
+use crate::simulation::trace::Trace;
+
+/// How many times as long work takes on a slow node.
+const SLOWDOWN_FACTOR: u32 = 20;
+
+/// The mishaps of a world that are still to come.
+#[derive(Debug)]
+pub struct PlannedInjector {
+    trace: Trace,
+    bug: Option<SeededBug>,
+    pending: Mutex<Pending>,
+}
+
+#[derive(Debug, Default)]
+struct Pending {
+    memory: Vec<(SessionId, MemoryFaultPlan)>,
+    /// When the memory of a session was struck first.
+    corrupted_at: BTreeMap<SessionId, Moment>,
+    /// Workers that are to fail.
+    worker_failures: u32,
+    slow_until: Moment,
+    queues_full_until: Moment,
+}
+
+impl PlannedInjector {
+    pub fn new(trace: Trace, bug: Option<SeededBug>) -> Self {
+        Self { trace, bug, pending: Mutex::default() }
+    }
+
+    /// Plans what strikes a session's memory.
+    pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
+        self.pending().memory.extend(faults.iter().map(|fault| (session, *fault)));
+    }
+
+    /// Since when there are numbers in a session's memory that nobody wrote there.
+    pub fn corrupted_at(&self, session: SessionId) -> Option<Moment> {
+        self.pending().corrupted_at.get(&session).copied()
+    }
+
+    /// Has the worker fail that next has a session in hand which was solved before.
+    pub fn fail_worker(&self) {
+        self.pending().worker_failures += 1;
+    }
+
+    pub fn slow_down_for(&self, now: Moment, duration: Duration) {
+        let pending = &mut *self.pending();
+        pending.slow_until = pending.slow_until.max(now.after(duration));
+    }
+
+    pub fn fill_queues_for(&self, now: Moment, duration: Duration) {
+        let pending = &mut *self.pending();
+        pending.queues_full_until = pending.queues_full_until.max(now.after(duration));
+    }
+
+    fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl FaultInjector for PlannedInjector {
+    fn memory_faults(&self, session: SessionId, now: Moment) -> Vec<MemoryFault> {
+        let since = now.since(Moment::default());
+        let is_due = |(target_session, fault): &mut (SessionId, MemoryFaultPlan)| {
+            *target_session == session && fault.at.0 <= since
+        };
+        let due = self.pending().memory.extract_if(.., is_due).map(|(_, fault)| fault).collect();
+        let due: Vec<MemoryFaultPlan> = due;
+        if !due.is_empty() {
+            self.pending().corrupted_at.entry(session).or_insert(now);
+        }
+        for fault in &due {
+            let MemoryFaultPlan { target, row, delta, .. } = fault;
+            let message =
+                format!("strikes the {target:?} of row {row} by {delta:e}").to_lowercase();
+            self.trace.log(now, "memory", message);
+        }
+        due.into_iter().map(Into::into).collect()
+    }
+
+    fn slowdown(&self, now: Moment) -> u32 {
+        if now < self.pending().slow_until { SLOWDOWN_FACTOR } else { 1 }
+    }
+
+    fn should_fail_worker(&self, _: Moment) -> bool {
+        let worker_failures = &mut self.pending().worker_failures;
+        let should_fail = *worker_failures > 0;
+        *worker_failures -= u32::from(should_fail);
+        should_fail
+    }
+
+    fn should_fill_queues(&self, now: Moment) -> bool {
+        now < self.pending().queues_full_until
+    }
+
+    fn seeded_bug(&self) -> Option<SeededBug> {
+        self.bug
+    }
+}

@@ -1,0 +1,151 @@
+//! What each kind of fault does to a machine, and how its node comes back.
+
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::{FaultStats, Inner, Machine};
+use crate::ids::NodeId;
+use crate::simulation::duration::ScenarioDuration;
+use crate::simulation::faults::{CLOCK_SKEW_MICROS, FaultKind, NodeFault, SLOW_COMMIT_DELAY};
+use crate::simulation::store::{Damage, Store};
+
+/// How soon a node that does not start is started again.
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+
+/// How long what a fault has held up may take to be made up for.
+const RECOVERY_MARGIN: Duration = Duration::from_millis(500);
+
+impl Machine {
+    /// Has all of these strike, each when it is time.
+    pub async fn run_faults(&self, faults: Vec<NodeFault>) {
+        for fault in faults {
+            let now = self.clock().now().since(Default::default());
+            self.clock().sleep(fault.at.0.saturating_sub(now)).await;
+            self.inject(fault).await;
+        }
+    }
+
+    async fn inject(&self, fault: NodeFault) {
+        let NodeFault { kind, peer, duration: planned, .. } = fault;
+        let peer = peer.map(NodeId);
+        let (clock, duration) = (self.clock().clone(), planned.0);
+        let node_suffix =
+            if self.0.is_single_node { String::new() } else { format!(" of {}", self.name()) };
+        let duration_suffix = match duration.is_zero() {
+            true => String::new(),
+            false => format!(" for {}", ScenarioDuration(duration)),
+        };
+        let peer_suffix = peer.map_or(String::new(), |peer| format!(" towards {peer}"));
+        let message = format!("{}{node_suffix}{peer_suffix}{duration_suffix}", kind.as_str());
+        self.0.trace.log(clock.now(), "fault", message);
+        self.0
+            .trace
+            .with_report(|report| report.record_fault(kind.as_str(), clock.now(), duration));
+        let Inner { link, network, injector, store, phases, .. } = &*self.0;
+        let node = self.0.environment.node;
+        let current_phases = phases.lock().unwrap_or_else(PoisonError::into_inner).current();
+        self.mark_unhealthy_for(duration);
+        match (kind, store) {
+            (FaultKind::Crash, _) => self.crash(duration).await,
+            (FaultKind::Restart, _) => self.restart(duration).await,
+            (FaultKind::Freeze, _) => {
+                let until = Some(clock.now().after(duration));
+                self.0.frozen_until.set(until.max(self.0.frozen_until.get()));
+            }
+            (FaultKind::SlowNode, _) => injector.slow_down_for(clock.now(), duration),
+            (FaultKind::WorkerPanic, _) => {
+                injector.fail_worker();
+                store.iter().for_each(|store| store.record_worker_failure(node));
+            }
+            (FaultKind::QueueFull, _) => injector.fill_queues_for(clock.now(), duration),
+            (FaultKind::ClockAhead, _) => self.skew_clock(CLOCK_SKEW_MICROS, duration),
+            (FaultKind::ClockBehind, _) => self.skew_clock(-CLOCK_SKEW_MICROS, duration),
+            (FaultKind::Partition, _) => link.cut_for(duration),
+            (FaultKind::OneWayPartition, _) => link.drop_replies_for(duration),
+            (FaultKind::SlowLink, _) => link.slow_down_for(duration),
+            (FaultKind::PowerLoss, _) => {
+                network.cut(node, None, duration);
+                self.crash(duration).await;
+            }
+            (FaultKind::Cut, _) => network.cut(node, peer, duration),
+            (FaultKind::OneWayCut, _) => network.cut_one_way(node, peer, duration),
+            (FaultKind::LostReplies, _) => network.drop_replies(node, peer, duration),
+            (FaultKind::SlowPeer, _) => network.slow_down(node, duration),
+            (FaultKind::StoreDown, Some(store)) => store.fail_for(node, duration),
+            (FaultKind::StoreSlow, Some(store)) => {
+                store.slow_down_for(node, duration, SLOW_COMMIT_DELAY)
+            }
+            (FaultKind::StoreLosesLatest, Some(store)) => store.lose_latest(),
+            (FaultKind::StoreLosesAll, Some(store)) => store.lose_all(),
+            (FaultKind::BitFlip, Some(store)) if store.damage(Damage::BitFlip) => {}
+            (FaultKind::TornRecord, Some(store)) if store.damage(Damage::Truncation) => {}
+            // Nothing is kept that could fail.
+            (kind, _) if kind.needs_store() => return,
+            (kind, _) => unreachable!("{} needs no store", kind.as_str()),
+        }
+        self.mark_unhealthy_for(duration);
+        let mut stats = self.0.fault_stats.borrow_mut();
+        let FaultStats { count, phases } = stats.entry(kind).or_default();
+        *count += 1;
+        current_phases.into_iter().for_each(|phase| *phases.entry(phase).or_default() += 1);
+    }
+
+    /// It may take so long, and a while more, until all is well again.
+    fn mark_unhealthy_for(&self, duration: Duration) {
+        // Where nodes share a store, some wait for the leases of others.
+        let lease = self.0.store.as_ref().and_then(Store::lease).unwrap_or_default();
+        let until = self.clock().now().after(duration + RECOVERY_MARGIN + 3 * lease);
+        self.0.healthy_from.set(until.max(self.0.healthy_from.get()));
+    }
+
+    fn skew_clock(&self, microseconds: i64, duration: Duration) {
+        let clock = self.clock().clone();
+        clock.set_skew(microseconds);
+        actix_rt::spawn(async move {
+            clock.sleep(duration).await;
+            clock.set_skew(0);
+        });
+    }
+
+    async fn crash(&self, duration: Duration) {
+        let Some(process) = self.0.running.replace(None) else { return };
+        process.is_alive.store(false, Ordering::Relaxed);
+        self.0.store.iter().for_each(|store| store.unmount(self.0.environment.node));
+        // The dead need not work on.
+        actix_rt::spawn(async move { process.node.drain().await });
+        self.reboot(duration).await;
+    }
+
+    async fn restart(&self, duration: Duration) {
+        let process = self.process().await;
+        process.is_draining.set(true);
+        process.node.drain().await;
+        process.is_alive.store(false, Ordering::Relaxed);
+        self.0.running.replace(None);
+        self.reboot(duration).await;
+    }
+
+    async fn reboot(&self, delay: Duration) {
+        self.0.network.detach(self.0.environment.node);
+        self.clock().sleep(delay).await;
+        let process = self.boot();
+        let restored = loop {
+            match process.node.restore().await {
+                Ok(restored) => break restored,
+                // A service is started until it starts.
+                Err(_) => self.clock().sleep(RESTART_DELAY).await,
+            }
+        };
+        let message = format!(
+            "is back with {} sessions, {} expired, {} unreadable",
+            restored.restored,
+            restored.expired,
+            restored.failed.len()
+        );
+        self.0.trace.log(self.clock().now(), &self.name(), message);
+        // A server, too, refuses connections until it has restored its sessions.
+        process.listen(self);
+        self.0.running.replace(Some(process));
+    }
+}

@@ -1,0 +1,429 @@
+//! Brings a scenario to life: nodes of the real actors in virtual time, clients that open sessions, read
+//! and leave, and what befalls them, all on one thread and from one seed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{Either, join, select};
+use rand::RngExt;
+use tokio::task::{JoinError, JoinSet};
+use weir_solver::Options;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
+
+use crate::ids::NodeId;
+use crate::node::Node;
+use crate::policy::durability::Durability;
+use crate::policy::invariants::Invariant;
+use crate::protocol::stream_options::StreamOptions;
+use crate::protocol::timestamp::Timestamp;
+use crate::runtime::clock::Clock;
+use crate::runtime::config::NodeConfig;
+use crate::runtime::entropy::Entropy;
+use crate::runtime::environment::{Environment, FaultInjector};
+use crate::runtime::event::Event;
+use crate::runtime::recorder::{Record, Recorder};
+use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::stopwatch::WorkCost;
+use crate::runtime::timeline::Timeline;
+use crate::session::prepared::PreparedSession;
+use crate::simulation::client::Client;
+use crate::simulation::faults::FaultKind;
+use crate::simulation::findings::{CheckFailure, Findings, SharedFindings, Violation};
+use crate::simulation::injector::PlannedInjector;
+use crate::simulation::leak_check::check_for_leaks;
+use crate::simulation::machine::{FaultStats, Machine, MachineParts};
+use crate::simulation::network::Network;
+use crate::simulation::pool::MachinePool;
+use crate::simulation::report::ReportData;
+use crate::simulation::scenario::Scenario;
+use crate::simulation::scenario_error::ScenarioError;
+use crate::simulation::session_plan::SessionPlan;
+use crate::simulation::store::Store;
+use crate::simulation::system_plan::SystemError;
+use crate::simulation::trace::{Trace, TraceEntry, TraceLog};
+use crate::simulation::validators::SimulatedValidators;
+
+/// 2025-01-01T00:00:00Z: where every world's wall clock starts.
+const START_TIME: Timestamp = Timestamp { unix_microseconds: 1_735_689_600_000_000 };
+
+/// How long a world goes on after its last client is done.
+const GRACE_PERIOD: Duration = Duration::from_millis(5);
+
+/// What came of a world.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunOutcome {
+    /// Every event and what every client saw, the same bytes for the same scenario and seed.
+    pub trace: TraceLog,
+    /// Simulated time until the last client was done.
+    pub elapsed: Duration,
+    /// Clients that got their end frame or left as planned.
+    pub clients_done: usize,
+    pub clients: usize,
+    /// What was looked at, and what did not hold.
+    pub findings: Findings,
+    /// What befell the node.
+    pub faults: BTreeMap<FaultKind, FaultStats>,
+}
+
+/// Why a world could not be made, or did not run to its end.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    #[error(transparent)]
+    Scenario(#[from] ScenarioError),
+    #[error("session `{session}`: {error}")]
+    System { session: String, error: SystemError },
+    #[error("session `{session}`: {error}")]
+    Rejected { session: String, error: weir_solver::Error },
+}
+
+/// Runs a scenario to its end, or to its time limit.
+///
+/// # Errors
+/// When a session of the scenario cannot be built.
+pub fn run(scenario: &Scenario, seed: u64) -> Result<RunOutcome, RunError> {
+    run_with_bug(scenario, seed, None)
+}
+
+/// The same with a mistake that the node makes, where weir was built to make any: to see who notices.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with_bug(
+    scenario: &Scenario,
+    seed: u64,
+    bug: Option<SeededBug>,
+) -> Result<RunOutcome, RunError> {
+    Ok(run_with(scenario, seed, bug, Trace::default())?.0)
+}
+
+/// The same with all that a report tells.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with_report(
+    scenario: &Scenario,
+    seed: u64,
+) -> Result<(RunOutcome, ReportData), RunError> {
+    let (outcome, report) = run_with(scenario, seed, None, Trace::with_report_builder())?;
+    Ok((outcome, report.expect("the trace has a chronicle")))
+}
+
+fn run_with(
+    scenario: &Scenario,
+    seed: u64,
+    bug: Option<SeededBug>,
+    trace: Trace,
+) -> Result<(RunOutcome, Option<ReportData>), RunError> {
+    let templates = build_templates(scenario, seed)?;
+    Ok(Simulation::new(scenario, seed, bug, trace)
+        .run(|simulation| simulation.run_clients(templates)))
+}
+
+/// Starts the nodes of a scenario without its clients, and lets `visitor` talk to their first processes.
+pub fn with_nodes<T: 'static>(
+    scenario: &Scenario,
+    seed: u64,
+    body: impl AsyncFnOnce(Vec<Node>) -> T + 'static,
+) -> T {
+    Simulation::new(scenario, seed, None, Trace::default()).run(|simulation| async move {
+        let machines = simulation.start_machines();
+        let processes = machines.iter().filter_map(Machine::running);
+        body(processes.map(|process| process.node).collect()).await
+    })
+}
+
+/// What a task came to; its panic is ours.
+fn propagate_panic<T>(outcome: Result<T, JoinError>) -> T {
+    outcome.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+/// What does not hold in a world, and whether it is the same world when it is run again.
+///
+/// # Errors
+/// As [`run`].
+pub fn check(
+    scenario: &Scenario,
+    seed: u64,
+    bug: Option<SeededBug>,
+) -> Result<Vec<Violation>, RunError> {
+    let outcome = run_with_bug(scenario, seed, bug)?;
+    let rerun = run_with_bug(scenario, seed, bug)?;
+    Ok(outcome.check_determinism(&rerun).findings.violations)
+}
+
+impl RunOutcome {
+    /// The same, with what does not hold if it went otherwise when it was run again.
+    #[must_use]
+    pub fn check_determinism(mut self, rerun: &Self) -> Self {
+        let failure = first_difference(&self.trace, &rerun.trace);
+        self.findings.record(&[Invariant::RunsAreDeterministic], "the world", failure);
+        self
+    }
+}
+
+fn first_difference(trace: &str, rerun: &str) -> Option<CheckFailure> {
+    if trace == rerun {
+        return None;
+    }
+    let lines = trace.lines().zip(rerun.lines()).enumerate();
+    let differing = lines.into_iter().find(|(_, (one, other))| one != other);
+    let detail = match differing {
+        Some((index, (one, other))) => {
+            format!("line {} is `{}`, then `{}`", index + 1, one.trim(), other.trim())
+        }
+        None => "one trace is longer than the other".to_owned(),
+    };
+    Some((Invariant::RunsAreDeterministic, detail))
+}
+
+/// What a client opens its session with, as often as it takes.
+struct SessionTemplate {
+    plan: SessionPlan,
+    system: LinearSystem,
+    analysis: Analysis,
+    options: Options,
+    stream: StreamOptions,
+}
+
+impl SessionTemplate {
+    fn prepare(&self) -> Result<PreparedSession, weir_solver::Error> {
+        let Self { system, analysis, options, stream, .. } = self;
+        let (system, analysis, options) = (system.clone(), analysis.clone(), options.clone());
+        PreparedSession::new(system, analysis, None, options, stream.clone())
+    }
+}
+
+fn build_templates(scenario: &Scenario, seed: u64) -> Result<Vec<SessionTemplate>, RunError> {
+    let entropy = Entropy::seeded(seed, NodeId::default());
+    let mut templates = Vec::new();
+    for plan in &scenario.sessions {
+        let session = || plan.name.clone();
+        // What one session is does not depend on which others there are.
+        let mut rng = entropy.stream(&format!("system/{}", plan.name));
+        let system = plan
+            .system
+            .build(rng.random())
+            .map_err(|error| RunError::System { session: session(), error })?;
+        let analysis = Analysis::new(&system);
+        let options = plan.solve_options()?;
+        let mut stream = plan.stream_options();
+        stream.swarm_enabled = scenario.validators && stream.live;
+        let template = SessionTemplate { plan: plan.clone(), system, analysis, options, stream };
+        template.prepare().map_err(|error| RunError::Rejected { session: session(), error })?;
+        templates.push(template);
+    }
+    Ok(templates)
+}
+
+/// What all in a world have in common.
+struct Simulation {
+    scenario: Scenario,
+    seed: u64,
+    bug: Option<SeededBug>,
+    trace: Trace,
+    timeline: Timeline,
+    validators: Option<Rc<SimulatedValidators>>,
+}
+
+impl Simulation {
+    fn new(scenario: &Scenario, seed: u64, bug: Option<SeededBug>, trace: Trace) -> Self {
+        let (scenario, timeline) = (scenario.instantiate(seed), Timeline::default());
+        let validators = scenario.validators.then(|| {
+            Rc::new(SimulatedValidators::new(
+                &scenario,
+                seed,
+                Clock::simulated(&timeline, START_TIME),
+                trace.clone(),
+            ))
+        });
+        Self { scenario, seed, bug, trace, timeline, validators }
+    }
+
+    /// Lets virtual time pass until `life` is over.
+    fn run<F: Future + 'static>(self, body: impl FnOnce(Self) -> F) -> F::Output {
+        let runtime = || self.timeline.runtime().expect("it needs nothing from the system");
+        let system = actix::System::with_tokio_rt(runtime);
+        // A task of its own is looked at when something happens to it; what is blocked on, whenever anything does.
+        system.block_on(async { propagate_panic(actix_rt::spawn(body(self)).await) })
+    }
+
+    async fn run_clients(
+        self,
+        templates: Vec<SessionTemplate>,
+    ) -> (RunOutcome, Option<ReportData>) {
+        let Self { scenario, trace, .. } = &self;
+        let (clock, entropy) = (self.clock(), Entropy::seeded(self.seed, NodeId::default()));
+        let machines = self.start_machines();
+        let findings = SharedFindings::default();
+        let clients: Vec<Client> = templates
+            .into_iter()
+            .map(|template| Client {
+                label: format!("client/{}", template.plan.name),
+                rng: entropy.stream(&format!("link/{}", template.plan.name)),
+                cost_rng: entropy.stream(&format!("costs/{}", template.plan.name)),
+                link: scenario.link,
+                clock: clock.clone(),
+                trace: trace.clone(),
+                machines: MachinePool::new(&machines, template.plan.node, clock.clone()),
+                findings: Rc::clone(&findings),
+                auditor: self.validators.as_ref().map(|it| it.auditor.clone()),
+                requested_at: None,
+                was_warned: false,
+                is_deleting: false,
+                socket: Default::default(),
+                plan: template.plan.clone(),
+                prepare: Box::new(move || template.prepare().expect("it was made before")),
+            })
+            .collect();
+        let labels: Vec<String> = clients.iter().map(|client| client.label.clone()).collect();
+        let mut tasks = JoinSet::new();
+        for client in clients {
+            let label = client.label.clone();
+            tasks.spawn_local(async move { client.run().await.then_some(label) });
+        }
+        let mut completed = BTreeSet::new();
+        // Ends the visits that are not over when it is dropped.
+        let all_clients = async {
+            let mut tasks = tasks;
+            while let Some(result) = tasks.join_next().await {
+                completed.extend(propagate_panic(result));
+            }
+        };
+        let last_deadline =
+            scenario.expect.iter().map(|expected| expected.by.0).max().unwrap_or_default();
+        let all_done = join(all_clients, clock.sleep(last_deadline));
+        let limit = clock.sleep(scenario.time_limit.0);
+        if let Either::Right(_) = select(Box::pin(all_done), Box::pin(limit)).await {
+            trace.log(clock.now(), "world", "time limit reached");
+        }
+        let elapsed = clock.now().since(Default::default());
+        // What the last departure sets off is part of the story.
+        clock.sleep(GRACE_PERIOD).await;
+        let report = trace.take_report(clock.now());
+        let log = trace.finish();
+        check_hops(&log, &mut findings.borrow_mut());
+        let mut faults: BTreeMap<FaultKind, FaultStats> = BTreeMap::new();
+        if let Some(validators) = &self.validators {
+            validators.auditor.check(&log, &mut findings.borrow_mut());
+            for (kind, count) in validators.adversary.fault_counts() {
+                faults.entry(kind).or_default().count = count;
+            }
+        }
+        for label in &labels {
+            let failure = (Invariant::ClientsAreServed, "it has not come to its end".to_owned());
+            let failure = (!completed.contains(label)).then_some(failure);
+            findings.borrow_mut().record(&[Invariant::ClientsAreServed], label, failure);
+        }
+        for expected in &scenario.expect {
+            let failure = log
+                .check_expectation(expected)
+                .map(|failure| (Invariant::ExpectationsAreMet, failure));
+            findings.borrow_mut().record(
+                &[Invariant::ExpectationsAreMet],
+                &expected.source,
+                failure,
+            );
+        }
+        if completed.len() == labels.len() {
+            let leak = check_for_leaks(&machines, &clock).await;
+            findings.borrow_mut().record(&[Invariant::NoLeaks], "the world", leak);
+        }
+
+        for (kind, stats) in machines.iter().flat_map(Machine::fault_stats) {
+            faults.entry(kind).or_default().merge(stats);
+        }
+        let (clients_done, clients) = (completed.len(), labels.len());
+        let findings = findings.take();
+        (RunOutcome { trace: log, elapsed, clients_done, clients, findings, faults }, report)
+    }
+
+    /// The machines of all nodes, in the order of their numbers, each with what befalls it.
+    fn start_machines(&self) -> Vec<Machine> {
+        let Self { scenario, seed, bug, trace, .. } = self;
+        let is_single_node = scenario.nodes == 1;
+        let store = scenario.node.store.map(|store| {
+            let clock = self.clock();
+            let rng = Entropy::seeded(*seed, NodeId::default()).stream("disk");
+            let lease = (!is_single_node).then_some(store.lease.0);
+            Store::new(clock, rng, store.latency.0, lease)
+        });
+        let network = Network::new(self.clock(), scenario.nodes, scenario.link.between_nodes.0);
+        let machines: Vec<Machine> = (0..scenario.nodes)
+            .map(|node| {
+                let injector = Arc::new(PlannedInjector::new(trace.clone(), *bug));
+                let environment = self.environment(NodeId(node), &injector);
+                Machine::start(MachineParts {
+                    config: config(scenario),
+                    environment,
+                    trace: trace.clone(),
+                    store: store.clone(),
+                    network: network.clone(),
+                    validators: self.validators.clone(),
+                    injector,
+                    is_single_node,
+                })
+            })
+            .collect();
+        for (node, machine) in (0..).zip(&machines) {
+            let own = scenario
+                .faults
+                .iter()
+                .filter(|failure| failure.node == node && !failure.kind.is_byzantine())
+                .copied()
+                .collect();
+            let machine = machine.clone();
+            actix_rt::spawn(async move { machine.run_faults(own).await });
+        }
+        machines
+    }
+
+    fn environment(&self, node: NodeId, injector: &Arc<PlannedInjector>) -> Environment {
+        let clock = self.clock();
+        let picoseconds_per_nonzero = self.scenario.node.picoseconds_per_nonzero;
+        Environment {
+            links: None,
+            node,
+            entropy: Entropy::seeded(self.seed, node),
+            recorder: Recorder::new(node, clock.clone(), Arc::new(self.trace.clone())),
+            clock,
+            work_cost: WorkCost::Charged { picoseconds_per_nonzero },
+            keys: None,
+            fault_injector: Some(Arc::clone(injector) as Arc<dyn FaultInjector>),
+        }
+    }
+
+    /// A clock of its own for somebody, which can be wrong without the others.
+    fn clock(&self) -> Clock {
+        Clock::simulated(&self.timeline, START_TIME)
+    }
+}
+
+fn config(scenario: &Scenario) -> NodeConfig {
+    let durability =
+        scenario.node.store.map_or(Durability::Sync, |store| Durability::from(store.durability));
+    NodeConfig {
+        workers: scenario.node.workers,
+        heavy_workers: scenario.node.heavy_workers,
+        stall_timeout: scenario.node.stall_timeout.0,
+        heartbeat_interval: scenario.node.heartbeat_interval.0,
+        ended_session_retention: scenario.node.retention.0,
+        max_session_duration: scenario.node.max_session_duration.0,
+        max_memory_bytes: scenario.node.memory_limit,
+        durability,
+        ..NodeConfig::for_cores(2)
+    }
+}
+
+/// Looks at every request that a node was given by another.
+fn check_hops(log: &TraceLog, findings: &mut Findings) {
+    for entry in log.entries() {
+        if let TraceEntry::Event(Record { node, event: Event::Relayed { hops, .. }, .. }) = entry {
+            let failure = (*hops > 1).then(|| format!("a request reaches it by {hops} hops"));
+            let failure = failure.map(|detail| (Invariant::RequestsTakeOneHop, detail));
+            findings.record(&[Invariant::RequestsTakeOneHop], &node.to_string(), failure);
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Members that a scenario file need not name.
+
+use serde::{Serialize, Serializer};
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Only the members that are not what they are by default.
+pub(super) fn serialize_non_default<T: Default + Serialize, S: Serializer>(
+    value: &T,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let to_fields = |value: &T| match serde_json::to_value(value) {
+        Ok(serde_json::Value::Object(to_fields)) => Ok(to_fields),
+        Ok(other) => Err(serde::ser::Error::custom(format!("{other} has no members"))),
+        Err(error) => Err(serde::ser::Error::custom(error)),
+    };
+    let defaults = to_fields(&T::default())?;
+    let mut fields = to_fields(value)?;
+    fields.retain(|name, field| defaults.get(name) != Some(field));
+    fields.serialize(serializer)
+}

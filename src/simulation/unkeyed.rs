@@ -1,0 +1,112 @@
+//! Counts updates without a name. Nobody may send one again, so its sender may never learn whether it counted.
+//!
+//! Each adds 1 to a row of `b`, row after row. When all other updates count, `A x − b` shows how often each did.
+
+use weir_solver::{Change, Update};
+
+use crate::policy::durability::{Persistence, epoch_of};
+use crate::policy::invariants::Invariant;
+use crate::session::messages::{SessionError, UpdateVerdicts};
+use crate::session::solve::UpdateVerdict;
+use crate::simulation::findings::CheckFailure;
+
+/// The unnamed updates that a client has sent to one session.
+#[derive(Debug)]
+pub struct UnkeyedUpdates {
+    /// n.
+    order: usize,
+    outcomes: Vec<Outcome>,
+}
+
+/// What the sender was told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Accepted { epoch: u64, is_durable: bool },
+    Unknown,
+    Rejected,
+}
+
+impl UnkeyedUpdates {
+    pub fn new(order: usize) -> Self {
+        Self { order, outcomes: vec![] }
+    }
+
+    /// The one to be sent next.
+    pub fn next_update(&self) -> Update {
+        let mut update = Update::default();
+        update.edit_rhs(self.outcomes.len() % self.order, Change::Add(1.0), None);
+        update
+    }
+
+    /// Notes its answer, if it got one.
+    pub fn record(&mut self, result: Option<&Result<UpdateVerdicts, SessionError>>) {
+        self.outcomes.push(match result {
+            Some(Ok(response)) => match response.verdicts[0] {
+                UpdateVerdict::Accepted { system_version } => Outcome::Accepted {
+                    epoch: epoch_of(system_version.0),
+                    is_durable: response.persistence == Some(Persistence::Durable),
+                },
+                UpdateVerdict::OutcomeUnknown => Outcome::Unknown,
+                _ => Outcome::Rejected,
+            },
+            None | Some(Err(SessionError::InDoubt)) => Outcome::Unknown,
+            Some(Err(_)) => Outcome::Rejected,
+        });
+    }
+
+    /// The store has lost what nobody could write again: no update needs to count any more.
+    pub fn allow_losses(&mut self) {
+        let sent = self.outcomes.iter_mut().filter(|outcome| **outcome != Outcome::Rejected);
+        sent.for_each(|outcome| *outcome = Outcome::Unknown);
+    }
+
+    /// The sum of those that count in a solved state of this `life`. `residual` is its `b − A x` without any of them.
+    ///
+    /// # Errors
+    /// One of them counts more or less often than its answer allows.
+    pub fn applied_sum(&self, residual: &[f64], epoch: u64) -> Result<Update, CheckFailure> {
+        let must_be_applied = |outcome: &&Outcome| match **outcome {
+            Outcome::Accepted { epoch: accepted_in, is_durable } => {
+                is_durable || accepted_in == epoch
+            }
+            Outcome::Unknown | Outcome::Rejected => false,
+        };
+        let mut sum = Update::default();
+        for (row, value) in residual.iter().enumerate().take(self.outcomes.len()) {
+            let sent = self.outcomes[row..].iter().step_by(self.order);
+            let min = sent.clone().filter(must_be_applied).count() as i64;
+            let max = sent.filter(|outcome| **outcome != Outcome::Rejected).count() as i64;
+            let count = -value.round() as i64;
+            if !(min..=max).contains(&count) {
+                let invariant = match count > max {
+                    true => Invariant::UpdatesApplyOnce,
+                    false => Invariant::AcknowledgedUpdatesSurvive,
+                };
+                let detail =
+                    format!("{count} unnamed updates count in row {row}, {min} to {max} may");
+                return Err((invariant, detail));
+            }
+            sum.edit_rhs(row, Change::Add(count as f64), None);
+        }
+        Ok(sum)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn applied_count_must_match_outcome() {
+        let check = |outcome, allowed: &[u8]| {
+            let sent = UnkeyedUpdates { order: 1, outcomes: vec![outcome] };
+            let found = (0..3).filter(|count| sent.applied_sum(&[-f64::from(*count)], 1).is_ok());
+            assert_eq!(found.collect::<Vec<u8>>(), allowed, "{outcome:?}");
+        };
+        check(Outcome::Rejected, &[0]);
+        check(Outcome::Unknown, &[0, 1]);
+        check(Outcome::Accepted { epoch: 0, is_durable: false }, &[0, 1]);
+        check(Outcome::Accepted { epoch: 1, is_durable: false }, &[1]);
+        check(Outcome::Accepted { epoch: 0, is_durable: true }, &[1]);
+    }
+}

@@ -1,0 +1,278 @@
+//! The witness that a matrix is an H-matrix: `v > 0` with `w = ⟨A⟩ v > 0`, proven in floating point.
+//! Owns `v`, the lower bounds of `w` and their upkeep under changes of `A`. Finding a `v` is
+//! `search`'s, mending one `repair`'s, what follows for an error `bound`'s.
+
+use crate::bounds::rounding::{mul_up, sub_down, sum_slack};
+use crate::sparse::kernel::truncated;
+use crate::sparse::system::Rows;
+
+/// `⟨A⟩`, the comparison matrix, has `|a_ii|` on its diagonal and `−|a_ij|` beside it. A `v > 0` with
+/// `w = ⟨A⟩ v > 0` proves that `A` is a nonsingular H-matrix and that `|A⁻¹| ≤ ⟨A⟩⁻¹` (Ostrowski 1937),
+/// so every `x` has `|x* − x|_i ≤ v_i max_k |r_k| / w_k`.
+///
+/// 18 bytes a row. `w` is kept as lower bounds: each change of an entry rounds them down, so they need
+/// no account of their rounding.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ScalingVector {
+    v: Vec<f64>,
+    /// At most `(⟨A⟩ v)_i`.
+    w: Vec<f64>,
+    /// What `w` was when `v` was found: the measure of how far it has sunk since. The upper quarter of it.
+    target: Vec<u16>,
+    /// At least every `v_i`.
+    v_max: f64,
+    /// Rows with `w_i ≤ 0`, in which nothing is proven.
+    violated_rows: usize,
+}
+
+/// Why there is no witness.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub enum ScalingVectorError {
+    #[error("diagonal entry {row} is 0, so the matrix is not an H-matrix")]
+    ZeroDiagonal { row: usize },
+    /// A proof: an H-matrix has `⟨A⟩⁻¹ ≥ 0`, so `⟨A⟩ v > 0` would need `v > 0`.
+    #[error(
+        "not an H-matrix: a vector v has ⟨A⟩v ≥ {w_min:.3e} > 0 in every row, although v[{row}] = {v:.3e}"
+    )]
+    NotHMatrix { row: usize, v: f64, w_min: f64 },
+    /// Proves nothing about `A`.
+    #[error(
+        "no witness found: the best v has (⟨A⟩v)[{row}] ≥ {w:.3e} only, and entries from {v_min:.3e}"
+    )]
+    NotFound { row: usize, w: f64, v_min: f64 },
+    /// The entries of `v` do not fit the matrix.
+    #[error("v has {found} entries, the matrix {expected} rows")]
+    Length { expected: usize, found: usize },
+    #[error("v[{row}] is {value}; entries must be finite")]
+    NotFinite { row: usize, value: f64 },
+}
+
+impl ScalingVectorError {
+    /// Whether it is proven that no witness exists.
+    pub fn disproves_h_matrix(&self) -> bool {
+        match self {
+            Self::ZeroDiagonal { .. } | Self::NotHMatrix { .. } => true,
+            Self::NotFound { .. } | Self::Length { .. } | Self::NotFinite { .. } => false,
+        }
+    }
+}
+
+/// How a row of the witness stands after a change.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum RowStatus {
+    Proven,
+    /// Still a proof, but the bound it gives has grown by more than [`DEGRADATION_FACTOR`] times.
+    Degraded {
+        w: f64,
+        target: f64,
+    },
+    /// `w_i ≤ 0`: nothing is proven until the witness is repaired or the row rises again.
+    Violated {
+        w: f64,
+    },
+}
+
+/// A row that has lost this factor wants repair.
+pub const DEGRADATION_FACTOR: f64 = 8.0;
+
+impl ScalingVector {
+    /// Proves that `v` is a witness. `v` has length n; one pass over `A`.
+    ///
+    /// # Errors
+    /// [`ScalingVectorError::NotHMatrix`] where `⟨A⟩ v > 0` holds for a `v` that is not positive, which proves
+    /// that no witness exists; [`ScalingVectorError::NotFound`] where `⟨A⟩ v > 0` does not hold in every row,
+    /// with the worst.
+    pub fn verify(rows: Rows, v: Vec<f64>) -> Result<Self, ScalingVectorError> {
+        if v.len() != rows.count() {
+            return Err(ScalingVectorError::Length { expected: rows.count(), found: v.len() });
+        }
+        if let Some(row) = v.iter().position(|v| !v.is_finite()) {
+            return Err(ScalingVectorError::NotFinite { row, value: v[row] });
+        }
+        let w: Vec<f64> = (0..rows.count()).map(|row| row_bound(rows, row, &v)).collect();
+        let (worst_row, w_min) = argmin(&w);
+        let (row, v_min) = argmin(&v);
+        match (w_min > 0.0, v_min > 0.0) {
+            (true, true) => Ok(Self::from_parts(v, w)),
+            (true, false) => Err(ScalingVectorError::NotHMatrix { row, v: v_min, w_min }),
+            (false, _) => Err(ScalingVectorError::NotFound { row: worst_row, w: w_min, v_min }),
+        }
+    }
+
+    fn from_parts(v: Vec<f64>, w: Vec<f64>) -> Self {
+        let v_max = v.iter().fold(0.0, |max: f64, v| max.max(*v));
+        let target = w.iter().map(|w| truncated::to_u16(*w)).collect();
+        Self { target, v, w, v_max, violated_rows: 0 }
+    }
+
+    /// n.
+    pub fn order(&self) -> usize {
+        self.v.len()
+    }
+
+    /// `v`, positive, length n.
+    pub fn v(&self) -> &[f64] {
+        &self.v
+    }
+
+    /// Lower bounds of `⟨A⟩ v`, length n; all positive where [`is_valid`](Self::is_valid).
+    pub fn w(&self) -> &[f64] {
+        &self.w
+    }
+
+    /// At least every entry of `v`. `‖A⁻¹‖∞ ≤ max v / min w`.
+    pub fn v_max(&self) -> f64 {
+        self.v_max
+    }
+
+    /// Whether `A` is proven to be an H-matrix, O(1).
+    pub fn is_valid(&self) -> bool {
+        self.violated_rows == 0
+    }
+
+    /// Rows in which `w` is not positive.
+    pub fn violated_rows(&self) -> usize {
+        self.violated_rows
+    }
+
+    /// The smallest lower bound and its row. O(n).
+    pub fn w_min(&self) -> (usize, f64) {
+        argmin(&self.w)
+    }
+
+    pub fn row_status(&self, row: usize) -> RowStatus {
+        let (w, target) = (self.w[row], self.target(row));
+        if w.is_nan() || w <= 0.0 {
+            RowStatus::Violated { w }
+        } else if w * DEGRADATION_FACTOR < target {
+            RowStatus::Degraded { w, target }
+        } else {
+            RowStatus::Proven
+        }
+    }
+
+    /// `a_ij` changed from `old` to `new`: `w_i` follows, in O(1) and rounded down. `old` must be the
+    /// very value that `A` held (0 for a new entry).
+    #[inline]
+    pub fn update_entry(&mut self, row: usize, col: usize, old: f64, new: f64) -> RowStatus {
+        // What the entry takes from `w_i`, rounded up; a diagonal gives where others take.
+        let decrease = match row == col {
+            true => (old.abs() - new.abs()).next_up(),
+            false => (new.abs() - old.abs()).next_up(),
+        };
+        let decrease = if old.abs() == new.abs() { 0.0 } else { mul_up(decrease, self.v[col]) };
+        self.set_w(row, sub_down(self.w[row], decrease));
+        self.row_status(row)
+    }
+
+    pub(super) fn target(&self, row: usize) -> f64 {
+        truncated::from_u16(self.target[row])
+    }
+
+    pub(super) fn set_w(&mut self, row: usize, w: f64) {
+        let w = if w.is_nan() { f64::NEG_INFINITY } else { w };
+        let old = std::mem::replace(&mut self.w[row], w);
+        self.violated_rows = self.violated_rows + usize::from(w <= 0.0) - usize::from(old <= 0.0);
+    }
+
+    pub(super) fn set_v(&mut self, row: usize, v: f64) {
+        self.v[row] = v;
+        self.v_max = self.v_max.max(v);
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        18 * self.v.len() as u64
+    }
+}
+
+/// At most `(⟨A⟩ v)_row`; −∞ where it overflows. `v` is finite, of either sign.
+pub(super) fn row_bound(rows: Rows, row: usize, v: &[f64]) -> f64 {
+    let (cols, values) = rows.row(row);
+    let (mut sum, mut magnitude) = (0.0, 0.0);
+    for (&col, &value) in cols.iter().zip(values) {
+        let term = value.abs() * v[col as usize];
+        sum += if col as usize == row { term } else { -term };
+        magnitude += term.abs();
+    }
+    let bound = sub_down(sum, sum_slack(cols.len(), magnitude));
+    if bound.is_finite() { bound } else { f64::NEG_INFINITY }
+}
+
+/// The smallest entry and where it is.
+fn argmin(values: &[f64]) -> (usize, f64) {
+    let start = (0, f64::INFINITY);
+    let smaller = |argmin: (usize, f64), (index, &value)| {
+        if value < argmin.1 { (index, value) } else { argmin }
+    };
+    values.iter().enumerate().fold(start, smaller)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sparse::system::{LinearSystem, MatrixArrays};
+
+    fn dense(n: usize, values: &[f64]) -> LinearSystem {
+        let arrays = MatrixArrays::Dense { values: values.to_vec() };
+        LinearSystem::assemble(n, n, arrays, vec![1.0; n]).unwrap()
+    }
+
+    #[test]
+    fn scalar_matrix_verifies_unless_zero() {
+        let scaling = ScalingVector::verify(dense(1, &[-3.0]).rows(), vec![2.0]).unwrap();
+        assert!(scaling.w()[0] <= 6.0 && scaling.w()[0] > 5.999_999);
+        assert!(ScalingVector::verify(dense(1, &[0.0]).rows(), vec![1.0]).is_err());
+    }
+
+    #[test]
+    fn weak_dominance_needs_non_constant_scaling() {
+        let system = dense(2, &[2.0, -2.0, -1.0, 2.0]);
+        let error = ScalingVector::verify(system.rows(), vec![1.0; 2]).unwrap_err();
+        assert!(
+            matches!(error, ScalingVectorError::NotFound { row: 0, .. })
+                && !error.disproves_h_matrix()
+        );
+        assert!(ScalingVector::verify(system.rows(), vec![1.5, 1.0]).unwrap().is_valid());
+    }
+
+    #[test]
+    fn negative_vector_with_positive_image_disproves_h_matrix() {
+        // ⟨A⟩ = [1 −2; −2 1]; ⟨A⟩ (−1, −1) = (1, 1).
+        let system = dense(2, &[1.0, 2.0, 2.0, 1.0]);
+        let error = ScalingVector::verify(system.rows(), vec![-1.0; 2]).unwrap_err();
+        assert!(
+            matches!(error, ScalingVectorError::NotHMatrix { row: 0, .. })
+                && error.disproves_h_matrix()
+        );
+    }
+
+    #[test]
+    fn rejects_invalid_vectors() {
+        let system = dense(2, &[2.0, 1.0, 1.0, 2.0]);
+        assert_eq!(
+            ScalingVector::verify(system.rows(), vec![1.0]).unwrap_err(),
+            ScalingVectorError::Length { expected: 2, found: 1 }
+        );
+        let error = ScalingVector::verify(system.rows(), vec![1.0, f64::NAN]).unwrap_err();
+        assert!(matches!(error, ScalingVectorError::NotFinite { row: 1, .. }));
+        // ⟨A⟩ v overflows: no proof, no panic.
+        let error = ScalingVector::verify(system.rows(), vec![f64::MAX; 2]).unwrap_err();
+        assert!(matches!(error, ScalingVectorError::NotFound { .. }));
+    }
+
+    #[test]
+    fn row_status_follows_entry_updates() {
+        let system = dense(2, &[4.0, -1.0, -1.0, 4.0]);
+        let mut scaling = ScalingVector::verify(system.rows(), vec![1.0; 2]).unwrap();
+        assert_eq!(scaling.update_entry(0, 1, -1.0, 2.0), RowStatus::Proven);
+        assert!(matches!(scaling.update_entry(0, 1, 2.0, -3.9), RowStatus::Degraded { .. }));
+        assert!(matches!(scaling.update_entry(0, 1, -3.9, 4.0), RowStatus::Violated { .. }));
+        assert_eq!((scaling.is_valid(), scaling.violated_rows()), (false, 1));
+        // A change of sign alone takes nothing.
+        let before = scaling.w()[0];
+        scaling.update_entry(0, 1, 4.0, -4.0);
+        assert_eq!(scaling.w()[0], before);
+        assert_eq!(scaling.update_entry(0, 0, 4.0, -8.0), RowStatus::Proven);
+        assert!(scaling.is_valid() && scaling.w()[0] <= 4.0 && scaling.w()[0] > 3.999_999);
+    }
+}

@@ -1,0 +1,176 @@
+//! What the caller sees of the iterate: `x` in the caller's scale, always finite, and the residual norm
+//! of that very `x`.
+//!
+//! The iterate itself may be in another scale, lag behind its norm (GMRES inside a cycle) or lie
+//! outside the range of f64 when it is brought back. The residual that is announced is always the one
+//! of the `x` that is announced.
+
+use crate::cold::ColdSolve;
+use crate::sparse::iterate::Iterate;
+use crate::types::outcome::Work;
+use crate::types::probe::{RowProbe, probe_row};
+
+/// A state as the caller sees it.
+#[derive(Debug)]
+pub(super) struct SolutionView {
+    x: Vec<f64>,
+    norm: f64,
+}
+
+impl SolutionView {
+    pub fn len(&self) -> usize {
+        self.x.len()
+    }
+}
+
+impl ColdSolve {
+    /// What [`solution`](Self::solution) and [`true_residual_norm`](Self::true_residual_norm) cost
+    /// together in the present state. Zero where the method knows both anyway.
+    pub fn publish_work(&self) -> Work {
+        let problem = self.problem();
+        if self.method.has_deferred_solution() {
+            return self.method.form_solution_work(&problem) + problem.product_work();
+        }
+        if self.has_true_norm() { Work::default() } else { problem.product_work() }
+    }
+
+    /// The current `x`, length n, always finite. Forms it where the method keeps it implicit (GMRES inside
+    /// a cycle). Entries beyond the largest f64 are cut off there.
+    pub fn solution(&mut self) -> &[f64] {
+        if self.is_iterate_visible() {
+            return &self.iterate.x;
+        }
+        &self.solution_view().x
+    }
+
+    /// `‖b − A x‖₂`, measured now for the `x` that [`solution`](Self::solution) returns. Always finite.
+    pub fn true_residual_norm(&mut self) -> f64 {
+        if self.is_iterate_visible() && self.has_true_norm() {
+            return self.iterate.norm;
+        }
+        self.solution_view().norm
+    }
+
+    /// Frees what only further steps would need, for good; what is announced stays.
+    pub fn release_workspace(&mut self) {
+        let x = self.solution().to_vec();
+        let norm = self.true_residual_norm();
+        self.accuracy();
+        self.method = self.choice.new_method();
+        self.iterate = Iterate { x, r: vec![], norm, is_true_residual: true };
+        (self.scaled, self.best, self.view, self.monitor.stall_detector) = (None, None, None, None);
+    }
+
+    /// Rows of the system as it was given, looked at afresh with the `x` that
+    /// [`solution`](Self::solution) returns. Forms that where it is not at hand; then O(its entries) a row.
+    /// No residual of single rows is kept.
+    pub fn probe(&mut self) -> impl Fn(usize) -> RowProbe + '_ {
+        let is_iterate = self.is_iterate_visible();
+        if !is_iterate {
+            self.solution_view();
+        }
+        let this = &*self;
+        let view = this.view.as_ref().filter(|_| !is_iterate);
+        let x = view.map_or(&this.iterate.x, |view| &view.x);
+        let (rows, rhs) = (this.system().rows(), this.system().rhs());
+        move |row| {
+            let (columns, values) = rows.row(row);
+            let products =
+                columns.iter().zip(values).map(|(&col, &value)| (value, x[col as usize]));
+            let is_intact = this.is_row_intact(row, rows, rhs[row]);
+            RowProbe { is_intact, ..probe_row(row, rhs[row], products) }
+        }
+    }
+
+    /// Whether the caller sees the iterate's own `x`.
+    fn is_iterate_visible(&self) -> bool {
+        let is_same_vector = self.scaled.is_none() && !self.method.has_deferred_solution();
+        // A measured residual of finite norm has a finite x.
+        is_same_vector
+            && (self.iterate.is_true_residual || self.iterate.x.iter().all(|x| x.is_finite()))
+    }
+
+    /// Whether the norm is that of `b − A x` in all rows of the system that was given.
+    pub(super) fn has_true_norm(&self) -> bool {
+        self.iterate.is_true_residual && self.pinned.is_none() && self.row_limits.is_empty()
+    }
+
+    fn solution_view(&mut self) -> &SolutionView {
+        if self.view.is_none() {
+            let formed = self.method.form_solution(&self.iterate);
+            let norm = (self.has_true_norm() && !self.method.has_deferred_solution())
+                .then_some(self.iterate.norm);
+            let best = || self.best.as_ref().and_then(|best| self.make_view(best.x.clone(), None));
+            let view =
+                self.make_view(formed, norm).or_else(best).unwrap_or_else(|| self.zero_view());
+            self.view = Some(view);
+        }
+        self.view.as_ref().expect("formed just now")
+    }
+
+    /// How the caller sees `x`, given in the engine's scale with the norm of its residual where that is known; none when
+    /// one of them is not finite.
+    fn make_view(&self, mut x: Vec<f64>, norm: Option<f64>) -> Option<SolutionView> {
+        if x.iter().any(|x| !x.is_finite()) {
+            return None;
+        }
+        let changed = self.round_to_range(&mut x).changed;
+        let mut scratch = vec![0.0; x.len()];
+        let norm = if let Some(pinned) = &self.pinned {
+            let x: Vec<f64> = x.iter().map(|x| self.unscale_clamped(*x)).collect();
+            pinned.original.rows().residual(&x, pinned.original.rhs(), &mut scratch)
+        } else {
+            let problem = self.problem();
+            let measure = || problem.rows.residual(&x, problem.rhs, &mut scratch);
+            self.scaling.unscale_norm(norm.filter(|_| !changed).unwrap_or_else(measure))
+        };
+        if self.scaled.is_some() {
+            x.iter_mut().for_each(|x| *x = self.unscale_clamped(*x));
+        }
+        norm.is_finite().then_some(SolutionView { x, norm })
+    }
+
+    fn zero_view(&self) -> SolutionView {
+        SolutionView { x: vec![0.0; self.system.order()], norm: self.rhs_norm }
+    }
+
+    /// `x` from `x̂`, cut off at the largest f64.
+    fn unscale_clamped(&self, x: f64) -> f64 {
+        self.scaling.unscale_x(x).clamp(f64::MIN, f64::MAX)
+    }
+
+    /// Replaces each `x̂` by the nearest one that f64 holds in the caller's scale.
+    fn round_to_range(&self, x: &mut [f64]) -> Rounding {
+        let mut rounding = Rounding::default();
+        if self.scaled.is_none() {
+            return rounding;
+        }
+        for x in x {
+            let round_trip = self.scaling.scale_x(self.unscale_clamped(*x));
+            rounding.changed |= round_trip != *x;
+            rounding.overflowed |= !self.scaling.unscale_x(*x).is_finite();
+            *x = round_trip;
+        }
+        rounding
+    }
+
+    /// Moves the settled iterate to what the caller will see of it and measures it there. True when an
+    /// entry exceeds the largest f64.
+    pub(super) fn fit_to_range(&mut self) -> bool {
+        let mut x = std::mem::take(&mut self.iterate.x);
+        let rounding = self.round_to_range(&mut x);
+        self.iterate.x = x;
+        if rounding.changed {
+            let (problem, _, iterate) = self.split_mut();
+            iterate.measure(&problem);
+        }
+        rounding.overflowed
+    }
+}
+
+/// What bringing `x̂` into the caller's range changed.
+#[derive(Debug, Default)]
+struct Rounding {
+    changed: bool,
+    overflowed: bool,
+}

@@ -1,0 +1,251 @@
+//! `P A Pᵀ = L D Mᵀ` without pivoting: `L` and `M` unit lower triangular on one pattern, `D` diagonal.
+//! For symmetric `A`, `M` equals `L` to the bit.
+//!
+//! Left-looking by runs: a run first collects what earlier runs subtract from its columns, in contiguous
+//! scratch with one scatter at the end, then eliminates within itself.
+//!
+//! Source: Ng and Peyton, *Block sparse Cholesky algorithms on advanced uniprocessor computers*, SIAM J.
+//! Sci. Comput. 14 (1993), carried over to two factors.
+
+use super::elimination_tree::NONE;
+use super::error::FactorizationError;
+use super::symbolic::{Column, SymbolicFactor};
+use crate::sparse::huge_pages;
+use crate::sparse::system::Rows;
+use crate::types::cancel::CancelToken;
+
+/// A pivot that is a smaller part of the terms that it was summed from is only their rounding.
+const MIN_RELATIVE_PIVOT: f64 = 1e-14;
+
+/// Values on a [`SymbolicFactor`]; columns hold what its [`Column`]s say.
+#[derive(Debug)]
+pub(super) struct NumericFactor {
+    pub lower: Vec<f64>,
+    /// Column `c` of `M`, which is row `c` of the unit upper triangle.
+    pub upper: Vec<f64>,
+    pub pivots: Vec<f64>,
+    pub inverse_pivots: Vec<f64>,
+    /// The largest part of its terms that cancelled in a pivot: `Σ|terms| / |pivot|`.
+    pub cancellation: f64,
+}
+
+/// Bytes that a factorisation takes beside the factor.
+pub(super) fn scratch_bytes(n: usize) -> u64 {
+    48 * n as u64
+}
+
+/// What a factorisation keeps while it runs.
+struct Scratch {
+    /// `Σ|terms|` of each pivot.
+    magnitudes: Vec<f64>,
+    /// Position of a row in the row list of the run at work.
+    relative_indices: Vec<u32>,
+    /// Earlier runs that reach into a run next, by their last columns, as linked lists.
+    heads: Vec<u32>,
+    next: Vec<u32>,
+    /// How many rows below a run have been served.
+    rows_done: Vec<u32>,
+    lower_sums: Vec<f64>,
+    upper_sums: Vec<f64>,
+}
+
+impl NumericFactor {
+    /// Factorises `A`; about `flops` of the plan.
+    ///
+    /// # Errors
+    /// [`FactorizationError::VanishingPivot`], [`OutsideFill`](FactorizationError::OutsideFill),
+    /// [`DimensionMismatch`](FactorizationError::DimensionMismatch), [`Cancelled`](FactorizationError::Cancelled).
+    pub fn compute(
+        structure: &SymbolicFactor,
+        rows: Rows,
+        cancel: &CancelToken,
+    ) -> Result<Self, FactorizationError> {
+        let n = structure.count();
+        if rows.count() != n {
+            return Err(FactorizationError::DimensionMismatch { expected: n, found: rows.count() });
+        }
+        let mut factor = Self {
+            lower: huge_pages::zeros(structure.entries()),
+            upper: huge_pages::zeros(structure.entries()),
+            pivots: vec![0.0; n],
+            inverse_pivots: vec![0.0; n],
+            cancellation: 1.0,
+        };
+        factor.scatter(structure, rows)?;
+        let mut scratch = Scratch {
+            magnitudes: factor.pivots.iter().map(|pivot| pivot.abs()).collect(),
+            relative_indices: vec![0; n],
+            heads: vec![NONE; n],
+            next: vec![NONE; n],
+            rows_done: vec![0; n],
+            lower_sums: vec![0.0; n],
+            upper_sums: vec![0.0; n],
+        };
+        let mut first = 0;
+        while first < n {
+            if cancel.is_cancelled() {
+                return Err(FactorizationError::Cancelled);
+            }
+            let last = structure.columns[first].last as usize;
+            factor.apply_descendants(structure, first, &mut scratch);
+            for column in first..=last {
+                factor.eliminate(structure, first, column, &mut scratch)?;
+            }
+            scratch.enqueue(structure, last, 0);
+            first = last + 1;
+        }
+        Ok(factor)
+    }
+
+    /// Puts the entries of `A` where the factors' will stand.
+    fn scatter(
+        &mut self,
+        structure: &SymbolicFactor,
+        rows: Rows,
+    ) -> Result<(), FactorizationError> {
+        for (row, &row_pos) in structure.position.iter().enumerate() {
+            let (cols, values) = rows.row(row);
+            for (&col, &value) in cols.iter().zip(values) {
+                let col_pos = structure.position[col as usize];
+                if row_pos == col_pos {
+                    self.pivots[row_pos as usize] = value;
+                    continue;
+                }
+                let slot = structure
+                    .slot(row_pos.min(col_pos), row_pos.max(col_pos))
+                    .ok_or(FactorizationError::OutsideFill { row, col: col as usize })?;
+                let triangle = if row_pos > col_pos { &mut self.lower } else { &mut self.upper };
+                triangle[slot] = value;
+            }
+        }
+        Ok(())
+    }
+
+    /// Subtracts what earlier runs contribute to the columns of the run that starts at `first`.
+    fn apply_descendants(
+        &mut self,
+        structure: &SymbolicFactor,
+        first: usize,
+        scratch: &mut Scratch,
+    ) {
+        let last = structure.columns[first].last as usize;
+        let list =
+            (first..=last).chain(rows_below(structure, last).iter().map(|&row| row as usize));
+        for (index, row) in (0..).zip(list) {
+            scratch.relative_indices[row] = index;
+        }
+        let mut source = std::mem::replace(&mut scratch.heads[last], NONE);
+        while source != NONE {
+            let next_source = scratch.next[source as usize];
+            let source_rows = rows_below(structure, source as usize);
+            let from = scratch.rows_done[source as usize] as usize;
+            let reached = source_rows[from..].iter().take_while(|&&row| row as usize <= last);
+            let to = from + reached.count();
+            for index in from..to {
+                self.subtract_supernode(structure, first, source as usize, index, scratch);
+            }
+            scratch.enqueue(structure, source as usize, to);
+            source = next_source;
+        }
+    }
+
+    /// Subtracts the run that ends at `source` from the column that is the `at`-th row below it.
+    fn subtract_supernode(
+        &mut self,
+        structure: &SymbolicFactor,
+        first: usize,
+        source: usize,
+        index: usize,
+        scratch: &mut Scratch,
+    ) {
+        let source_rows = rows_below(structure, source);
+        let target = source_rows[index] as usize;
+        let rest = source_rows.len() - index - 1;
+        let (lower_sums, upper_sums) =
+            (&mut scratch.lower_sums[..rest], &mut scratch.upper_sums[..rest]);
+        lower_sums.fill(0.0);
+        upper_sums.fill(0.0);
+        for column in structure.supernode_start(source)..=source {
+            let Column { start, last, .. } = structure.columns[column];
+            let entry = (start + last) as usize - column + index;
+            let (col_lower, col_upper) = (self.lower[entry], self.upper[entry]);
+            let pivot = self.pivots[column];
+            let term = col_lower * (pivot * col_upper);
+            self.pivots[target] -= term;
+            scratch.magnitudes[target] += term.abs();
+            add_scaled(lower_sums, pivot * col_upper, &self.lower[entry + 1..][..rest]);
+            add_scaled(upper_sums, pivot * col_lower, &self.upper[entry + 1..][..rest]);
+        }
+        let start = structure.columns[target].start as usize;
+        // The row that has place `target − first` is the target's own diagonal.
+        let offset = target - first + 1;
+        for ((row, lower), upper) in source_rows[index + 1..].iter().zip(lower_sums).zip(upper_sums)
+        {
+            let slot = start + scratch.relative_indices[*row as usize] as usize - offset;
+            self.lower[slot] -= *lower;
+            self.upper[slot] -= *upper;
+        }
+    }
+
+    /// Subtracts the earlier columns of its run from a column, checks its pivot and divides by it.
+    fn eliminate(
+        &mut self,
+        structure: &SymbolicFactor,
+        first: usize,
+        column: usize,
+        scratch: &mut Scratch,
+    ) -> Result<(), FactorizationError> {
+        let Column { start, len, .. } = structure.columns[column];
+        let (start, len) = (start as usize, len as usize);
+        let (done_lower, col_lower) = self.lower.split_at_mut(start);
+        let (done_upper, col_upper) = self.upper.split_at_mut(start);
+        let (col_lower, col_upper) = (&mut col_lower[..len], &mut col_upper[..len]);
+        for earlier in first..column {
+            let entry = structure.columns[earlier].start as usize + column - earlier - 1;
+            let (lower, upper) = (done_lower[entry], done_upper[entry]);
+            let pivot = self.pivots[earlier];
+            let term = lower * (pivot * upper);
+            self.pivots[column] -= term;
+            scratch.magnitudes[column] += term.abs();
+            add_scaled(col_lower, -(pivot * upper), &done_lower[entry + 1..][..len]);
+            add_scaled(col_upper, -(pivot * lower), &done_upper[entry + 1..][..len]);
+        }
+        let (pivot, magnitude) = (self.pivots[column], scratch.magnitudes[column]);
+        let inverse = 1.0 / pivot;
+        if !(pivot.abs() > MIN_RELATIVE_PIVOT * magnitude
+            && magnitude.is_finite()
+            && inverse.is_finite())
+        {
+            let row = structure.order[column] as usize;
+            return Err(FactorizationError::VanishingPivot { row, pivot, magnitude });
+        }
+        self.cancellation = self.cancellation.max(magnitude / pivot.abs());
+        self.inverse_pivots[column] = inverse;
+        col_lower.iter_mut().for_each(|value| *value *= inverse);
+        col_upper.iter_mut().for_each(|value| *value *= inverse);
+        Ok(())
+    }
+}
+
+impl Scratch {
+    /// Queues a run, of whose rows `served` are done, at the run of its next row.
+    fn enqueue(&mut self, structure: &SymbolicFactor, supernode: usize, rows_done: usize) {
+        if let Some(&row) = rows_below(structure, supernode).get(rows_done) {
+            let target = structure.columns[row as usize].last as usize;
+            self.rows_done[supernode] = rows_done as u32;
+            self.next[supernode] = std::mem::replace(&mut self.heads[target], supernode as u32);
+        }
+    }
+}
+
+/// The rows below a run, by its last column.
+fn rows_below(structure: &SymbolicFactor, last: usize) -> &[u32] {
+    structure.row_indices(last)
+}
+
+/// `sums += factor · values`.
+fn add_scaled(sums: &mut [f64], factor: f64, values: &[f64]) {
+    for (sum, value) in sums.iter_mut().zip(values) {
+        *sum += factor * value;
+    }
+}

@@ -1,0 +1,261 @@
+//! Pushes and walks joined into an answer: how much of each, what may fail, and the bound of both.
+
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::SeedableRng;
+
+use crate::bounds::rounding::add_up;
+use crate::entries::push::{BackwardPush, PushBounds, PushStop, PushWorkspace};
+use crate::entries::walk::{WalkSample, WalkStats, walk};
+use crate::entries::{AccuracyTarget, EntryEstimate, EntryOutcome, EntryQuery, EntrySource};
+use crate::sparse::random::uniform;
+
+/// The number of walks doubles from check to check, at most this often.
+const MAX_CHECKS: u32 = 32;
+
+/// Walks before the first check.
+const MIN_WALKS: u64 = 64;
+
+/// Walks from which the cost of one is predicted.
+const TRIAL_WALKS: u64 = 32;
+
+/// Walks are worth it where they are foreseen to take this part of what pushes have: their spread shows only on the
+/// way, and a push that goes on is never far from its end.
+const WALK_COST_RATIO: f64 = 0.125;
+
+/// The spread of walks is mostly this part of their range, or less; what a check may stop early by.
+const TYPICAL_SPREAD: f64 = 0.3;
+
+pub(super) fn push_only<S: EntrySource>(
+    query: &EntryQuery<S>,
+    workspace: &mut PushWorkspace,
+) -> EntryEstimate {
+    let mut push = BackwardPush::start(query, workspace);
+    let stop = push.run(|push| is_done(query, push));
+    let proven = proven_estimate(query, &push);
+    let outcome = match stop {
+        _ if is_reached(query, &proven) => EntryOutcome::Reached,
+        PushStop::OverBudget => EntryOutcome::OverBudget,
+        PushStop::OutOfTime => EntryOutcome::OutOfTime,
+        PushStop::Satisfied | PushStop::Exhausted => EntryOutcome::PrecisionLimit,
+    };
+    EntryEstimate { outcome, ..proven }
+}
+
+/// Whether what is left may be left.
+fn is_done<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>) -> bool {
+    let (value, remainder) = push.current_estimate();
+    remainder <= 0.999 * query.accuracy.max_error(value, remainder)
+}
+
+fn is_reached<S: EntrySource>(query: &EntryQuery<S>, estimate: &EntryEstimate) -> bool {
+    estimate.bound <= query.accuracy.max_error(estimate.value, estimate.bound)
+}
+
+pub(super) fn push_and_walk<S: EntrySource>(
+    query: &EntryQuery<S>,
+    failure_probability: f64,
+    seed: u64,
+    workspace: &mut PushWorkspace,
+) -> EntryEstimate {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let mut push = BackwardPush::start(query, workspace);
+    let Some(entries_per_walk) = measure_walk_cost(query, &mut push, &mut rng) else {
+        return EntryEstimate {
+            outcome: EntryOutcome::OverBudget,
+            ..proven_estimate(query, &push)
+        };
+    };
+    let should_stop = |push: &BackwardPush<S>| {
+        let (value, remainder) = push.current_estimate();
+        let ratio = remainder / query.accuracy.max_error_at(value);
+        let walks = TYPICAL_SPREAD
+            * TYPICAL_SPREAD
+            * 2.0
+            * ratio
+            * ratio
+            * (8.0 / failure_probability).ln();
+        is_done(query, push)
+            || (walks + MIN_WALKS as f64) * entries_per_walk
+                <= WALK_COST_RATIO * push.touched_entries as f64
+    };
+    match push.run(should_stop) {
+        PushStop::OverBudget => {
+            EntryEstimate { outcome: EntryOutcome::OverBudget, ..proven_estimate(query, &push) }
+        }
+        PushStop::OutOfTime => {
+            EntryEstimate { outcome: EntryOutcome::OutOfTime, ..proven_estimate(query, &push) }
+        }
+        PushStop::Satisfied | PushStop::Exhausted => {
+            finish_with_walks(query, &push, failure_probability, &mut rng)
+        }
+    }
+}
+
+/// Entries that a walk from the entry reads, by a few that count for nothing else.
+fn measure_walk_cost<S: EntrySource>(
+    query: &EntryQuery<S>,
+    push: &mut BackwardPush<S>,
+    rng: &mut ChaCha8Rng,
+) -> Option<f64> {
+    let mut remaining = query.max_entries;
+    for _ in 0..TRIAL_WALKS {
+        walk(query, query.entry, rng, &mut remaining)?;
+    }
+    push.touched_entries = query.max_entries - remaining;
+    Some(push.touched_entries as f64 / TRIAL_WALKS as f64)
+}
+
+fn proven_estimate<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>) -> EntryEstimate {
+    let PushBounds { estimate, remainder, slack } = push.bounds();
+    let value = query.source.base(query.entry) + estimate;
+    let bound = add_up(add_up(remainder, slack), final_rounding(value));
+    let bound = if bound.is_nan() { f64::INFINITY } else { bound };
+    EntryEstimate {
+        value,
+        bound,
+        failure_probability: 0.0,
+        standard_error: 0.0,
+        touched_entries: push.touched_entries,
+        pushes: push.pushes,
+        walks: 0,
+        outcome: EntryOutcome::Reached,
+    }
+}
+
+/// Of the sum of what was known and what was found; nothing where that is 0.
+fn final_rounding(value: f64) -> f64 {
+    2.0 * f64::EPSILON * value.abs()
+}
+
+fn finish_with_walks<S: EntrySource>(
+    query: &EntryQuery<S>,
+    push: &BackwardPush<S>,
+    failure_probability: f64,
+    rng: &mut ChaCha8Rng,
+) -> EntryEstimate {
+    let pushed = proven_estimate(query, push);
+    if is_reached(query, &pushed) {
+        return pushed;
+    }
+    let PushBounds { estimate, remainder, slack } = push.bounds();
+    let starts = StartDistribution::new(query, push);
+    let plan = WalkPlan::new(query, push, &starts, failure_probability);
+    let (mut stats, mut remaining) = (WalkStats::default(), plan.entries);
+    let mut best = pushed;
+    for check in 0..plan.checks {
+        let walks = MIN_WALKS << check;
+        if is_reached(query, &best)
+            || !starts.walk_until(walks, query, rng, &mut remaining, &mut stats)
+        {
+            break;
+        }
+        let range = query.quotient;
+        let spread = stats.half_width(range, plan.failure_per_check) + stats.slack(range);
+        // The sum of what is left was rounded, too.
+        let width =
+            starts.total * spread + remainder * f64::EPSILON * (starts.rows.len() + 8) as f64;
+        let mean = starts.total * stats.mean();
+        let value = query.source.base(query.entry) + (estimate + mean);
+        let rounding = 4.0 * f64::EPSILON * (estimate.abs() + mean.abs()) + final_rounding(value);
+        let bound = add_up(add_up(width * (1.0 + 1e-9), slack), rounding);
+        if bound < best.bound {
+            let standard_error = starts.total * stats.standard_error();
+            best = EntryEstimate { value, bound, failure_probability, standard_error, ..best };
+        }
+    }
+    let touched_entries = push.touched_entries + (plan.entries - remaining);
+    let outcome = match () {
+        () if is_reached(query, &best) => EntryOutcome::Reached,
+        () if plan.checks == 0 || slack > query.accuracy.max_error(best.value, 0.0) => {
+            EntryOutcome::PrecisionLimit
+        }
+        () if !query.deadline.has_time_left() => EntryOutcome::OutOfTime,
+        () => EntryOutcome::OverBudget,
+    };
+    EntryEstimate { touched_entries, walks: stats.walks, outcome, ..best }
+}
+
+/// How walks are spent.
+struct WalkPlan {
+    /// After each the walks may stop, because each may fail with an equal part of the probability.
+    checks: u32,
+    failure_per_check: f64,
+    entries: u64,
+}
+
+impl WalkPlan {
+    /// Enough checks for Hoeffding's bound to reach the accuracy at the last.
+    fn new<S: EntrySource>(
+        query: &EntryQuery<S>,
+        push: &BackwardPush<S>,
+        starts: &StartDistribution,
+        failure_probability: f64,
+    ) -> Self {
+        let (value, _) = push.current_estimate();
+        // An entry may turn out smaller than it looks, so a relative accuracy gets more checks.
+        let margin = if let AccuracyTarget::Relative(_) = query.accuracy { 0.1 } else { 1.0 };
+        let accuracy = margin * query.accuracy.max_error_at(value);
+        let ratio = starts.total * query.quotient / accuracy;
+        let walks = 2.0 * ratio * ratio * (4.0 * f64::from(MAX_CHECKS) / failure_probability).ln();
+        let doublings = (walks / MIN_WALKS as f64).log2().ceil();
+        let checks = 1 + doublings.clamp(0.0, f64::from(MAX_CHECKS - 1)) as u32;
+        // Draws follow rounded probabilities: that a single one would have gone elsewhere with exact
+        // ones is `odd` at most. Of `failure` it may take half.
+        let bias_per_entry = 8.0 * f64::EPSILON;
+        let max_entries = (0.25 * failure_probability / bias_per_entry) as u64;
+        let entries = (query.max_entries - push.touched_entries).min(max_entries);
+        let max_walks = ((MIN_WALKS << (checks - 1)) as f64).min(entries as f64);
+        let start_bias = 2.0 * f64::EPSILON * max_walks * (starts.rows.len() + 8) as f64;
+        let bias = bias_per_entry * entries as f64 + start_bias;
+        let failure_per_check = (failure_probability - bias) / f64::from(checks);
+        let is_possible = starts.total > 0.0 && starts.total.is_finite() && failure_per_check > 0.0;
+        Self { checks: if is_possible { checks } else { 0 }, failure_per_check, entries }
+    }
+}
+
+/// Where walks start: at `k` with probability `|s_k| v_k / Σ`.
+struct StartDistribution {
+    rows: Vec<u32>,
+    signs: Vec<f64>,
+    /// Sums of `|s_k| v_k` up to each row.
+    cumulative: Vec<f64>,
+    total: f64,
+}
+
+impl StartDistribution {
+    fn new<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>) -> Self {
+        let v = query.scaling.v();
+        let (mut rows, mut signs, mut cumulative, mut total) = (vec![], vec![], vec![], 0.0);
+        for (row, s) in push.residuals().filter(|(_, s)| *s != 0.0) {
+            total += s.abs() * v[row as usize];
+            rows.push(row);
+            signs.push(s.signum());
+            cumulative.push(total);
+        }
+        Self { rows, signs, cumulative, total }
+    }
+
+    /// Walks until there are `walks`; whether the entries left sufficed.
+    fn walk_until<S: EntrySource>(
+        &self,
+        walks: u64,
+        query: &EntryQuery<S>,
+        rng: &mut ChaCha8Rng,
+        remaining: &mut u64,
+        stats: &mut WalkStats,
+    ) -> bool {
+        while stats.walks < walks {
+            if stats.walks.is_multiple_of(MIN_WALKS) && !query.deadline.has_time_left() {
+                return false;
+            }
+            let draw = uniform(rng) * self.total;
+            let index =
+                self.cumulative.partition_point(|sum| *sum <= draw).min(self.rows.len() - 1);
+            let Some(sample) = walk(query, self.rows[index] as usize, rng, remaining) else {
+                return false;
+            };
+            stats.add(WalkSample { value: self.signs[index] * sample.value, ..sample });
+        }
+        true
+    }
+}

@@ -1,0 +1,186 @@
+//! The whole system solved for the sake of some entries, as `weir solve` does it. Owns how far the solve has to
+//! go for an entry, and keeps to a budget.
+
+use crate::analysis::Analysis;
+use crate::cold::ColdSolve;
+use crate::entries::solver::{BoundKind, EntryOptions, EntryResult, EntrySolveError};
+use crate::entries::{AccuracyTarget, Deadline, EntryMethod, EntryOutcome};
+use crate::sparse::system::LinearSystem;
+use crate::types::accuracy::{self, ErrorBound};
+use crate::types::options::{MethodName, Options};
+use crate::types::outcome::{Outcome, Step, StopReason};
+
+/// Tolerance of a solve for one part of relative accuracy: entries are smaller than `‖x‖∞`, and errors larger than
+/// residuals.
+const TOLERANCE_FACTOR: f64 = 1e-5;
+const MIN_TOLERANCE: f64 = 1e-14;
+
+/// Solves, each from the `x` before, until bounds suffice.
+const MAX_ROUNDS: u32 = 3;
+
+/// What a search may still take.
+#[derive(Debug)]
+pub(super) struct Budget<'a> {
+    /// Matrix entries read or written.
+    pub entries: u64,
+    pub deadline: Deadline<'a>,
+}
+
+/// An `x` of the whole system.
+#[derive(Debug)]
+pub(super) struct FullSolve {
+    solve: ColdSolve,
+    x: Vec<f64>,
+    /// Of every entry.
+    bound: ErrorBound,
+    /// How the solve ended.
+    outcome: EntryOutcome,
+    rounds: u32,
+}
+
+impl FullSolve {
+    /// Solves, within the budget.
+    ///
+    /// # Errors
+    /// Where the system is refused, or the solve stops without an answer.
+    pub fn new(
+        system: LinearSystem,
+        options: &EntryOptions,
+        budget: &mut Budget,
+    ) -> Result<Self, EntrySolveError> {
+        let default = Options::default();
+        let tolerance = match options.accuracy {
+            AccuracyTarget::Absolute(_) => default.tolerance,
+            AccuracyTarget::Relative(fraction) => TOLERANCE_FACTOR * fraction,
+        };
+        let solve_options = Options {
+            tolerance: tolerance.clamp(MIN_TOLERANCE, default.tolerance),
+            max_memory_bytes: options.max_memory_bytes,
+            ..default
+        };
+        budget.charge(Analysis::PASSES * system.nonzeros() as u64);
+        let analysis = Analysis::new(&system);
+        Self::run(ColdSolve::new(system, analysis, None, solve_options)?, 1, budget)
+    }
+
+    fn run(
+        mut solve: ColdSolve,
+        rounds: u32,
+        budget: &mut Budget,
+    ) -> Result<Self, EntrySolveError> {
+        let outcome = budget.drive(&mut solve)?;
+        budget.charge(solve.system().nonzeros() as u64);
+        // Only a proof holds for an `x` that is on its way.
+        let is_unfinished = matches!(outcome, EntryOutcome::OverBudget | EntryOutcome::OutOfTime);
+        let bound = match solve.error_bound() {
+            bound if is_unfinished && bound.kind != accuracy::BoundKind::Proven => ErrorBound::NONE,
+            bound => bound,
+        };
+        let x = solve.solution().to_vec();
+        Ok(Self { solve, x, bound, outcome, rounds })
+    }
+
+    /// One entry of `x` with its bound. Where that does not suffice, the solve goes on, for all entries.
+    pub fn read(
+        &mut self,
+        entry: usize,
+        accuracy: AccuracyTarget,
+        budget: &mut Budget,
+    ) -> EntryResult {
+        budget.charge(1);
+        loop {
+            let (value, bound) = (self.x[entry], self.bound.absolute);
+            let is_reached = bound <= accuracy.max_error(value, bound);
+            let fraction = accuracy.max_error_at(value) / bound;
+            if is_reached || !self.refine(fraction, budget) {
+                return self.to_result(entry, is_reached);
+            }
+        }
+    }
+
+    /// Solves to a smaller tolerance, so that the bound becomes about `part` of what it is; whether that was worth
+    /// a try.
+    fn refine(&mut self, fraction: f64, budget: &mut Budget) -> bool {
+        let options = self.solve.options();
+        let tolerance = (0.5 * fraction * options.tolerance).max(MIN_TOLERANCE);
+        // A factorisation has given what there is.
+        let is_exact = self.solve.selection().method == MethodName::Direct;
+        let can_refine =
+            self.outcome == EntryOutcome::Reached && !is_exact && self.rounds < MAX_ROUNDS;
+        if !can_refine || !self.bound.absolute.is_finite() || tolerance >= options.tolerance {
+            return false;
+        }
+        self.rounds += 1;
+        let options = Options { tolerance, ..options.clone() };
+        let (system, analysis) = (self.solve.system().clone(), self.solve.analysis().clone());
+        let solve = ColdSolve::new(system, analysis, Some(self.x.clone()), options);
+        let refined = solve.map_err(EntrySolveError::from);
+        let refined = refined.and_then(|solve| Self::run(solve, self.rounds, budget));
+        match refined {
+            Ok(refined) if refined.bound.absolute < self.bound.absolute => *self = refined,
+            Ok(_) | Err(_) => self.rounds = MAX_ROUNDS,
+        }
+        true
+    }
+
+    fn to_result(&self, entry: usize, is_reached: bool) -> EntryResult {
+        let kind = BoundKind::from(self.bound.kind);
+        let outcome = match (is_reached, kind, self.outcome) {
+            (true, _, _) => EntryOutcome::Reached,
+            (false, BoundKind::None, EntryOutcome::Reached) => EntryOutcome::Unknown,
+            (false, _, EntryOutcome::Reached) => EntryOutcome::PrecisionLimit,
+            (false, _, outcome) => outcome,
+        };
+        // The entry of a solve that came to its end is worth telling without a bound; others are not.
+        let is_known = kind != BoundKind::None || self.outcome == EntryOutcome::Reached;
+        let selection = self.solve.selection();
+        let summary = format!(
+            "{} over the whole system, {} iterations",
+            selection.method,
+            self.solve.iteration()
+        );
+        let undetermined = self.solve.undetermined().iter().filter(|part| part.may_contain(entry));
+        EntryResult {
+            entry,
+            value: is_known.then_some(self.x[entry]),
+            kind,
+            bound: self.bound.absolute,
+            failure_probability: 0.0,
+            method: EntryMethod::Solve,
+            reasons: std::iter::once(summary)
+                .chain(undetermined.map(ToString::to_string))
+                .collect(),
+            touched_entries: 0,
+            pushes: 0,
+            walks: 0,
+            outcome,
+        }
+    }
+}
+
+impl Budget<'_> {
+    /// Counts work, also where it is more than was left.
+    fn charge(&mut self, entries: u64) {
+        self.entries = self.entries.saturating_sub(entries);
+    }
+
+    /// Steps the engine until it or the budget ends.
+    fn drive(&mut self, solve: &mut ColdSolve) -> Result<EntryOutcome, StopReason> {
+        loop {
+            let work = solve.next_step_work().nonzeros;
+            match () {
+                () if !self.deadline.has_time_left() => return Ok(EntryOutcome::OutOfTime),
+                () if work > self.entries => return Ok(EntryOutcome::OverBudget),
+                () => self.charge(work),
+            }
+            match solve.step() {
+                Step::Finished(Outcome::Converged { .. }) => return Ok(EntryOutcome::Reached),
+                Step::Finished(Outcome::Stopped(StopReason::PrecisionLimit { .. })) => {
+                    return Ok(EntryOutcome::PrecisionLimit);
+                }
+                Step::Finished(Outcome::Stopped(reason)) => return Err(reason),
+                Step::Prepared(_) | Step::Iterated(_) | Step::Switched(_) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Which parameters a generated system may have.
+
+use super::MAX_ENTRIES;
+
+/// A parameter outside its range.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[error("{kind}: `{parameter}` must be {expected}, found {found}")]
+pub struct GalleryError {
+    pub kind: &'static str,
+    pub parameter: &'static str,
+    pub expected: String,
+    pub found: String,
+}
+
+pub(super) fn grid_cells(
+    kind: &'static str,
+    side: usize,
+    dimensions: u32,
+) -> Result<usize, GalleryError> {
+    let entries_per_cell = 2 * dimensions as usize + 1;
+    let cells =
+        side.checked_pow(dimensions).filter(|cells| *cells <= MAX_ENTRIES / entries_per_cell);
+    match cells {
+        Some(cells) if cells > 0 => Ok(cells),
+        _ => {
+            let max_cells = (MAX_ENTRIES / entries_per_cell) as f64;
+            let max_side = max_cells.powf(1.0 / f64::from(dimensions)).floor();
+            let expected = format!("1 to {max_side}");
+            Err(GalleryError { kind, parameter: "side", expected, found: side.to_string() })
+        }
+    }
+}
+
+pub(super) fn check_integer_range(
+    kind: &'static str,
+    parameter: &'static str,
+    found: usize,
+    min: usize,
+    max: usize,
+) -> Result<(), GalleryError> {
+    if (min..=max).contains(&found) {
+        return Ok(());
+    }
+    let expected = format!("{min} to {max}");
+    Err(GalleryError { kind, parameter, expected, found: found.to_string() })
+}
+
+pub(super) fn check_range(
+    kind: &'static str,
+    parameter: &'static str,
+    found: f64,
+    min: f64,
+    max: f64,
+) -> Result<(), GalleryError> {
+    if (min..=max).contains(&found) {
+        return Ok(());
+    }
+    let expected = format!("{min} to {max}");
+    Err(GalleryError { kind, parameter, expected, found: found.to_string() })
+}

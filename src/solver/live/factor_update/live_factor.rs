@@ -1,0 +1,152 @@
+//! A path that is set up: works in what waits along its paths, solves, and measures what came of it.
+
+use super::build::FLOPS_PER_ENTRY;
+use super::{FactorUpdateGoal, entry_work, prepared};
+use crate::direct::updatable::{FactorUpdateError, FactorUpdateForecast, UpdatableFactor};
+use crate::live::report::{StrategyError, WorkEnd, WorkReport};
+use crate::live::system::LiveSystem;
+use crate::live::system::change_log::ChangeLog;
+use crate::sparse::kernel;
+use crate::types::outcome::Work;
+
+/// A changed entry of `A` costs this many times its path: both triangles, read and written.
+const CHANGE_PASSES: f64 = 4.0;
+
+/// A factor that has lost so many digits is made anew.
+const MAX_ERROR_GROWTH: f64 = 1e-7;
+
+/// Steps of refinement in one call.
+const MAX_CORRECTIONS: u32 = 6;
+
+/// A factor and what has changed since it was last true.
+#[derive(Debug)]
+pub(super) struct LiveFactor {
+    pub factor: Box<UpdatableFactor>,
+    pub forecast: FactorUpdateForecast,
+    pub pending: ChangeLog,
+    /// Whether it has settled the system since it was made.
+    pub has_solved: bool,
+}
+
+/// What changes from here on, for a factor. When working the places in would take longer than factorising anew, they
+/// are forgotten; those of `b` when a pass over all of `L` is shorter.
+pub(super) fn new_change_log(forecast: &FactorUpdateForecast) -> ChangeLog {
+    let path_entries = forecast.mean_path_entries;
+    let max_entries = (forecast.flops + 1e5) / (FLOPS_PER_ENTRY * CHANGE_PASSES * path_entries);
+    let max_rhs = 1.0 + forecast.entries as f64 / path_entries;
+    ChangeLog::with_limits(max_entries as usize, max_rhs as usize)
+}
+
+/// What became of changes that waited.
+pub(super) enum CatchUp {
+    Complete(Work),
+    /// Not all of them yet.
+    Partial(Work),
+    Rejected(FactorUpdateError, Work),
+}
+
+impl LiveFactor {
+    pub fn needs_refactor(&self) -> bool {
+        self.pending.is_invalid || self.factor.estimated_error() > MAX_ERROR_GROWTH
+    }
+
+    /// Entries until settled: what waits, and one pass over the factor.
+    pub fn work(&self) -> u64 {
+        let ChangeLog { entries, rhs, is_rhs_invalid, .. } = &self.pending;
+        let changes = CHANGE_PASSES * entries.len() as f64 + rhs.len() as f64;
+        let passes = 1 + u64::from(*is_rhs_invalid);
+        (changes * self.forecast.mean_path_entries) as u64 + passes * self.forecast.entries
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.factor.memory_bytes() + self.pending.memory_bytes()
+    }
+
+    /// Works changes in until none waits or `max_entries` is used up.
+    pub fn apply_pending(&mut self, system: &LiveSystem, max_entries: u64) -> CatchUp {
+        let mut touched = 0;
+        while let Some(((row, col), old)) = self.pending.entries.pop_first() {
+            let (row, col) = (row as usize, col as usize);
+            match self.factor.update_entry(row, col, system.matrix().value(row, col) - old) {
+                Ok(result) => touched += (CHANGE_PASSES * result.touched_entries as f64) as u64,
+                Err(error) => return CatchUp::Rejected(error, entry_work(touched)),
+            }
+            if touched >= max_entries {
+                return CatchUp::Partial(entry_work(touched));
+            }
+        }
+        if self.pending.is_rhs_invalid {
+            if self.factor.replace_rhs(system.rhs()).is_err() {
+                unreachable!("the system keeps its order");
+            }
+            touched += self.forecast.entries;
+            self.pending.is_rhs_invalid = false;
+        }
+        while let Some((row, old)) = self.pending.rhs.pop_first() {
+            match self.factor.update_rhs(row as usize, system.rhs()[row as usize] - old) {
+                Ok(entries) => touched += entries,
+                Err(error) => return CatchUp::Rejected(error, entry_work(touched)),
+            }
+        }
+        CatchUp::Complete(entry_work(touched))
+    }
+
+    /// Solves, and refines `x` until it is backward stable and meets the goal, or is accurate to its last digits.
+    pub fn settle(
+        &mut self,
+        system: &mut LiveSystem,
+        goal: FactorUpdateGoal,
+        mut work: Work,
+    ) -> Result<(WorkReport, Option<f64>), StrategyError> {
+        let measure_entries = 2 * system.matrix().nonzeros() as u64 + 4 * system.order() as u64;
+        let (before, norm_before) = (system.copy_x(), system.residual_norm());
+        let mut x = vec![0.0; system.order()];
+        work += entry_work(self.forecast.entries + measure_entries);
+        let is_finite = self.factor.solution(&mut x).is_ok() && system.replace_x(&x).is_ok();
+        let is_accurate = |system: &LiveSystem, x: &[f64]| {
+            system.residual_norm() <= goal.threshold && system.is_backward_stable(x)
+        };
+        let mut is_done = is_finite && !goal.is_near_floor && is_accurate(system, &x);
+        if is_finite && !is_done {
+            // Incremental updates of b leave rounding errors in the forward solve. Start the next solve without them.
+            self.factor.replace_rhs(system.rhs()).expect("the system keeps its order");
+            for _ in 0..MAX_CORRECTIONS {
+                work += entry_work(2 * self.forecast.entries + 2 * measure_entries);
+                let Some(correction) = self.refine(system, &mut x) else { break };
+                is_done =
+                    is_accurate(system, &x) || correction <= f64::EPSILON * kernel::max_abs(&x);
+                if is_done {
+                    break;
+                }
+            }
+        }
+        let reached = system.residual_norm();
+        if is_done {
+            self.has_solved = true;
+            return Ok((WorkReport { work, end: WorkEnd::Settled }, Some(reached)));
+        }
+        if reached > norm_before || reached.is_nan() {
+            system.write_x(&before);
+        }
+        let final_norm = Some(system.residual_norm());
+        if self.factor.estimated_error() > 0.0 {
+            // The factor has been changed since it was made: it may be what is wrong.
+            self.pending.invalidate();
+            let description = "the factor has worn: the path is to be factorised anew";
+            return Ok((prepared(description.to_owned(), work), final_norm));
+        }
+        let reason =
+            format!("refinement does not converge, and leaves a residual of {reached:.3e}");
+        Err(StrategyError::NoFactorUpdate { reason })
+    }
+
+    /// Makes one step of refinement with an extra-precise residual. Returns the size of the correction, or `None` if it
+    /// is not finite.
+    fn refine(&mut self, system: &mut LiveSystem, x: &mut [f64]) -> Option<f64> {
+        let mut correction = system.accurate_residual(x);
+        self.factor.solve_correction(&mut correction).ok()?;
+        kernel::add_scaled(x, 1.0, &correction);
+        system.replace_x(x).ok()?;
+        Some(kernel::max_abs(&correction))
+    }
+}

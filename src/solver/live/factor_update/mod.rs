@@ -1,0 +1,360 @@
+//! The path engine of a live system: planned and factorised when asked, then kept true by working each
+//! change into the factor along its path, just before `x` is wanted. Owns where it stands, when a set-up
+//! is next and when no further one is tried; the factor itself is `solver::updatable_factor`'s.
+
+mod build;
+mod dual;
+mod live_factor;
+
+use crate::direct;
+use crate::direct::updatable::{
+    FactorUpdateError, FactorUpdateLimits, FactorUpdatePlan, FactorizationError,
+};
+use crate::live::report::{StrategyError, WorkEnd, WorkReport};
+use crate::live::system::change_log::ChangeLog;
+use crate::live::system::{EntryChange, LiveSystem, RhsChange};
+use crate::types::cancel::CancelToken;
+use crate::types::outcome::{Preparation, Work};
+
+pub(crate) use build::{FactorUpdateOutput, FactorUpdateTask};
+use live_factor::{CatchUp, LiveFactor, new_change_log};
+
+/// Operations of a factorisation that a live system may ask for: some ten seconds.
+const MAX_FLOPS: f64 = 3e10;
+
+/// After a set-up that was refused or served nothing, entries that must change before another attempt;
+/// twice as many after each, up to as many as `A` has, and this many again when a path has served.
+const MIN_RETRY_CHANGES: u64 = 64;
+
+/// The upper limit is at least this.
+const MIN_RETRY_CAP: u64 = 1_024;
+
+/// Where the path engine stands. While it is set up in the background nothing is planned.
+#[derive(Debug)]
+enum Stage {
+    Unplanned,
+    Planned(Box<FactorUpdatePlan>),
+    Ready(Box<LiveFactor>),
+    /// Not to be tried again before so many entries have changed.
+    BackedOff {
+        changed: u64,
+    },
+}
+
+/// The accuracy that a solve with the factorization has to reach.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FactorUpdateGoal {
+    /// The residual norm that settles the system.
+    pub threshold: f64,
+    /// Whether the pending updates are so small that they need extra-precise refinement.
+    pub is_near_floor: bool,
+}
+
+/// The path engine of a live system, or what became of it.
+#[derive(Debug)]
+pub(crate) struct FactorUpdate {
+    stage: Stage,
+    limits: FactorUpdateLimits,
+    retry_after: u64,
+    max_retry_after: u64,
+}
+
+impl FactorUpdate {
+    /// For a matrix of so many entries.
+    pub fn new(max_memory_bytes: u64, nonzeros: usize) -> Self {
+        let limits = FactorUpdateLimits { max_memory_bytes, max_flops: MAX_FLOPS };
+        let max_retry_after = MIN_RETRY_CAP.max(nonzeros as u64);
+        Self { stage: Stage::Unplanned, limits, retry_after: MIN_RETRY_CHANGES, max_retry_after }
+    }
+
+    pub fn limit_memory(&mut self, max_bytes: u64) {
+        self.limits.max_memory_bytes = self.limits.max_memory_bytes.min(max_bytes.max(1));
+    }
+
+    pub fn is_ready(&self) -> bool {
+        matches!(self.stage, Stage::Ready(_))
+    }
+
+    /// Estimates `‖A⁻¹‖` with one solve. Returns 0 without a factorization.
+    pub fn inverse_norm(&mut self, order: usize) -> f64 {
+        let Stage::Ready(ready) = &mut self.stage else { return 0.0 };
+        direct::estimate_inverse_norm(order, |r| {
+            if ready.factor.solve_correction(r).is_err() {
+                r.fill(f64::INFINITY);
+            }
+        })
+    }
+
+    pub fn rhs_changed(&mut self, change: &RhsChange) {
+        if let Stage::Ready(ready) = &mut self.stage {
+            ready.pending.rhs_changed(change);
+        }
+    }
+
+    pub fn entry_changed(&mut self, change: &EntryChange) {
+        let is_futile = match &mut self.stage {
+            Stage::Ready(ready) => {
+                ready.pending.entry_changed(change);
+                ready.pending.is_invalid && !ready.has_solved
+            }
+            Stage::Planned(plan) => change.is_new && !plan.is_in_pattern(change.row, change.col),
+            Stage::BackedOff { changed } => {
+                *changed += 1;
+                if *changed >= self.retry_after {
+                    self.stage = Stage::Unplanned;
+                }
+                false
+            }
+            Stage::Unplanned => false,
+        };
+        if is_futile {
+            self.back_off();
+        }
+    }
+
+    /// A set-up came to nothing. Each doubles what must change before the next, so that a storm which
+    /// outruns them all pays for one as often as it has changed all of `A`.
+    pub fn back_off(&mut self) {
+        self.stage = Stage::BackedOff { changed: 0 };
+        self.retry_after = self.retry_after.saturating_mul(2).min(self.max_retry_after);
+    }
+
+    /// Foreseen work and set-up; none where a path is refused.
+    pub fn predicted_work(&self, system: &LiveSystem) -> Option<(Work, Work)> {
+        let (n, nonzeros) = (system.order() as u64, system.matrix().nonzeros() as u64);
+        let measure_entries = nonzeros + 4 * n;
+        match &self.stage {
+            Stage::BackedOff { .. } => None,
+            Stage::Unplanned => {
+                // About what nested dissection leaves of a plane.
+                let entries = n * (2 + 2 * u64::from(n.max(2).ilog2()));
+                let setup = entry_work(build::PLAN_PASSES * nonzeros);
+                Some((entry_work(entries + measure_entries), setup))
+            }
+            Stage::Planned(plan) => {
+                let forecast = plan.forecast();
+                Some((
+                    entry_work(forecast.entries + measure_entries),
+                    build::factorization_work(&forecast),
+                ))
+            }
+            Stage::Ready(ready) => {
+                let setup = match ready.needs_refactor() {
+                    true => build::factorization_work(&ready.forecast),
+                    false => Work::default(),
+                };
+                Some((entry_work(ready.work() + measure_entries), setup))
+            }
+        }
+    }
+
+    /// What a set-up takes at its peak beyond what is held.
+    pub fn next_step_bytes(&self) -> u64 {
+        match &self.stage {
+            Stage::Planned(plan) => plan.forecast().peak_bytes,
+            Stage::Ready(ready) if ready.needs_refactor() => {
+                ready.forecast.peak_bytes - ready.forecast.memory_bytes
+            }
+            Stage::Ready(_) | Stage::Unplanned | Stage::BackedOff { .. } => 0,
+        }
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        match &self.stage {
+            Stage::Ready(ready) => ready.memory_bytes(),
+            Stage::Planned(plan) => build::plan_bytes(&plan.forecast()),
+            Stage::Unplanned | Stage::BackedOff { .. } => 0,
+        }
+    }
+
+    /// Sets up what is missing, or works in what waits and solves; returns the residual norm where `x`
+    /// moved.
+    pub fn work(
+        &mut self,
+        system: &mut LiveSystem,
+        goal: FactorUpdateGoal,
+        max_entries: u64,
+        cancel: &CancelToken,
+    ) -> (WorkReport, Option<f64>) {
+        if let Some(task) = self.take_task() {
+            system.merge();
+            let built = task.run(system.matrix().stored_rows(), system.rhs(), cancel);
+            return (self.install(built, None), None);
+        }
+        let outcome = match &mut self.stage {
+            Stage::Ready(ready) => Self::solve(ready, system, goal, max_entries),
+            Stage::BackedOff { .. } | Stage::Planned(_) | Stage::Unplanned => {
+                let reason = "an attempt was refused".to_owned();
+                let end = WorkEnd::Failed(StrategyError::NoFactorUpdate { reason });
+                return (WorkReport { work: Work::default(), end }, None);
+            }
+        };
+        let (result, norm) = match outcome {
+            Ok(SolveOutcome::Valid(result, norm)) => {
+                self.update_backoff(&result);
+                return (result, norm);
+            }
+            Ok(SolveOutcome::OutsideFill(work)) => {
+                let has_solved = matches!(&self.stage, Stage::Ready(ready) if ready.has_solved);
+                let description = "an entry outside the fill: the path is to be planned anew";
+                match has_solved {
+                    true => self.stage = Stage::Unplanned,
+                    false => self.back_off(),
+                }
+                (prepared(description.to_owned(), work), None)
+            }
+            Err(error) => {
+                self.back_off();
+                (WorkReport { work: Work::default(), end: WorkEnd::Failed(error) }, None)
+            }
+        };
+        (result, norm)
+    }
+
+    fn update_backoff(&mut self, result: &WorkReport) {
+        if result.end == WorkEnd::Settled {
+            self.retry_after = MIN_RETRY_CHANGES;
+        }
+        if matches!(&self.stage, Stage::Ready(ready) if ready.needs_refactor() && !ready.has_solved)
+        {
+            self.back_off();
+        }
+    }
+
+    fn solve(
+        ready: &mut LiveFactor,
+        system: &mut LiveSystem,
+        goal: FactorUpdateGoal,
+        max_entries: u64,
+    ) -> Result<SolveOutcome, StrategyError> {
+        match ready.apply_pending(system, max_entries) {
+            CatchUp::Complete(work) => {
+                let (result, norm) = ready.settle(system, goal, work)?;
+                Ok(SolveOutcome::Valid(result, norm))
+            }
+            CatchUp::Partial(work) => {
+                Ok(SolveOutcome::Valid(WorkReport { work, end: WorkEnd::Paused }, None))
+            }
+            CatchUp::Rejected(FactorUpdateError::OutsideFill { .. }, work) => {
+                Ok(SolveOutcome::OutsideFill(work))
+            }
+            CatchUp::Rejected(_, work) => {
+                ready.pending.invalidate();
+                let description = "a change was refused: the path is to be factorised anew";
+                Ok(SolveOutcome::Valid(prepared(description.to_owned(), work), None))
+            }
+        }
+    }
+
+    /// Whether something is to be set up that fits into the memory beside a snapshot.
+    pub fn can_detach(&self, system: &LiveSystem, snapshot_bytes: u64) -> bool {
+        let needed_bytes = match &self.stage {
+            Stage::Unplanned => build::ordering_bytes(system.order(), system.matrix().nonzeros()),
+            Stage::Planned(plan) => plan.forecast().peak_bytes,
+            Stage::Ready(ready) if ready.needs_refactor() => ready.forecast.peak_bytes,
+            Stage::Ready(_) | Stage::BackedOff { .. } => return false,
+        };
+        needed_bytes.saturating_add(snapshot_bytes) <= self.limits.max_memory_bytes
+    }
+
+    /// The set-up that is next, to be made on a snapshot, and what it has to be told of changes meanwhile. None where
+    /// nothing is to be set up.
+    pub fn detach(&mut self, nonzeros: usize) -> Option<(FactorUpdateTask, ChangeLog)> {
+        let task = self.take_task()?;
+        let change_log = match &task {
+            FactorUpdateTask::Plan(_) => ChangeLog::for_snapshot(nonzeros),
+            FactorUpdateTask::Factor(plan) => new_change_log(&plan.forecast()),
+            FactorUpdateTask::Refactor(_, forecast) => new_change_log(forecast),
+        };
+        Some((task, change_log))
+    }
+
+    /// Takes over what was set up in the background. A factor that is behind catches up when it works;
+    /// one that so much has outrun that a new factor is shorter is dropped.
+    pub fn install_setup(
+        &mut self,
+        built: Result<(FactorUpdateOutput, Preparation), FactorizationError>,
+        change_log: ChangeLog,
+        system: &LiveSystem,
+    ) -> WorkReport {
+        let is_outdated = match &built {
+            Ok((FactorUpdateOutput::Plan(plan), _)) if change_log.is_invalid => {
+                let row_positions =
+                    |row| system.matrix().row(row).map(move |(col, _)| (row, col as usize));
+                !(0..system.order())
+                    .flat_map(row_positions)
+                    .all(|(row, col)| plan.is_in_pattern(row, col))
+            }
+            Ok((FactorUpdateOutput::Plan(plan), _)) => {
+                let is_in_pattern =
+                    |&(row, col): &(u32, u32)| plan.is_in_pattern(row as usize, col as usize);
+                !change_log.entries.keys().all(is_in_pattern)
+            }
+            Ok((FactorUpdateOutput::Factor(..), _)) => change_log.is_invalid,
+            Err(_) => false,
+        };
+        match built {
+            Ok((_, preparation)) if is_outdated => {
+                self.back_off();
+                let description = "path: more has changed meanwhile than its set-up can take in";
+                prepared(description.to_owned(), preparation.work)
+            }
+            built => self.install(built, Some(change_log)),
+        }
+    }
+
+    fn take_task(&mut self) -> Option<FactorUpdateTask> {
+        match std::mem::replace(&mut self.stage, Stage::Unplanned) {
+            Stage::Unplanned => Some(FactorUpdateTask::Plan(self.limits)),
+            Stage::Planned(plan) => Some(FactorUpdateTask::Factor(plan)),
+            Stage::Ready(ready) if ready.needs_refactor() => {
+                Some(FactorUpdateTask::Refactor(ready.factor, ready.forecast))
+            }
+            other @ (Stage::Ready(_) | Stage::BackedOff { .. }) => {
+                self.stage = other;
+                None
+            }
+        }
+    }
+
+    fn install(
+        &mut self,
+        built: Result<(FactorUpdateOutput, Preparation), FactorizationError>,
+        change_log: Option<ChangeLog>,
+    ) -> WorkReport {
+        let (output, preparation) = match built {
+            Ok(built) => built,
+            Err(error) => {
+                self.back_off();
+                if error.is_structural() {
+                    self.retry_after = u64::MAX;
+                }
+                let end = WorkEnd::Failed(error.into());
+                return WorkReport { work: Work::default(), end };
+            }
+        };
+        self.stage = match output {
+            FactorUpdateOutput::Plan(plan) => Stage::Planned(plan),
+            FactorUpdateOutput::Factor(factor, forecast) => {
+                let pending = change_log.unwrap_or_else(|| new_change_log(&forecast));
+                Stage::Ready(Box::new(LiveFactor { factor, forecast, pending, has_solved: false }))
+            }
+        };
+        WorkReport { work: preparation.work, end: WorkEnd::Prepared(preparation) }
+    }
+}
+
+/// What became of a path that was to solve.
+enum SolveOutcome {
+    Valid(WorkReport, Option<f64>),
+    /// An entry does not fit into the fill.
+    OutsideFill(Work),
+}
+
+fn prepared(description: String, work: Work) -> WorkReport {
+    WorkReport { work, end: WorkEnd::Prepared(Preparation { description, work }) }
+}
+
+fn entry_work(nonzeros: u64) -> Work {
+    Work { nonzeros, flops: 2 * nonzeros }
+}

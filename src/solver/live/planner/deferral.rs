@@ -1,0 +1,92 @@
+//! Whether updates wait until the current run has settled the system. Otherwise a continuous stream of updates would
+//! interrupt every run, and no version would ever settle.
+
+use std::time::Duration;
+
+/// Updates wait only for a run that is predicted to be at most this long, and wait at most this long. A longer run can
+/// still solve the version that it started from.
+const MAX_DEFERRAL: Duration = Duration::from_millis(50);
+
+/// Updates wait until a run has taken this multiple of its predicted time.
+const DEFERRAL_FACTOR: u32 = 2;
+
+/// Fewer edits than this join the current run at once. They add little work, and a client that sends one at a time
+/// never waits.
+const MIN_EDITS: usize = 8;
+
+/// The run that updates may wait for.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Deferral {
+    /// The version that is being solved.
+    version: u64,
+    spent: Duration,
+    limit: Duration,
+}
+
+impl Deferral {
+    /// Records a piece of work on `version`. `foreseen` is the predicted time until it is settled.
+    pub fn record_work(
+        &mut self,
+        version: u64,
+        predicted: Duration,
+        elapsed: Duration,
+        is_settled: bool,
+    ) {
+        if is_settled {
+            *self = Self::default();
+            return;
+        }
+        if self.version != version || self.spent.is_zero() {
+            let limit = if predicted <= MAX_DEFERRAL {
+                DEFERRAL_FACTOR * predicted
+            } else {
+                Duration::ZERO
+            };
+            *self = Self { version, spent: Duration::ZERO, limit: limit.min(MAX_DEFERRAL) };
+        }
+        self.spent += elapsed;
+    }
+
+    /// Whether this many pending edits should keep waiting while `version` is being solved.
+    pub fn should_defer(&self, version: u64, edits: usize) -> bool {
+        edits >= MIN_EDITS && self.version == version && self.spent < self.limit
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn large_batch_waits_until_settled_or_twice_the_predicted_time() {
+        let mut deferral = Deferral::default();
+        assert!(!deferral.should_defer(0, 1_000), "no run is under way");
+        deferral.record_work(7, 2 * MS, MS, false);
+        assert!(
+            deferral.should_defer(7, 8)
+                && !deferral.should_defer(7, 7)
+                && !deferral.should_defer(8, 1_000)
+        );
+        deferral.record_work(7, MS, 2 * MS, false);
+        assert!(deferral.should_defer(7, 8), "what was foreseen at first counts");
+        deferral.record_work(7, MS, MS, false);
+        assert!(!deferral.should_defer(7, 8));
+        deferral.record_work(8, MS, MS, false);
+        assert!(deferral.should_defer(8, 8));
+        deferral.record_work(8, MS, MS, true);
+        assert!(!deferral.should_defer(8, 8), "it is settled");
+    }
+
+    #[test]
+    fn long_run_defers_no_updates() {
+        let mut deferral = Deferral::default();
+        deferral.record_work(1, 51 * MS, MS, false);
+        assert!(!deferral.should_defer(1, 1_000));
+        deferral.record_work(2, 49 * MS, MS, false);
+        assert!(deferral.should_defer(2, 1_000));
+        deferral.record_work(2, 49 * MS, 49 * MS, false);
+        assert!(!deferral.should_defer(2, 1_000));
+    }
+}

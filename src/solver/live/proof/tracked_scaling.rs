@@ -1,0 +1,297 @@
+//! The witness that is held, with what is known of its smallest row and of the rounding of the last
+//! measurement. Owns how both are kept under changes in O(1), and when a pass over `A` is worth its cost.
+
+use crate::bounds::ScalingVector;
+use crate::live::system::slack::slack;
+use crate::live::system::{EntryChange, LiveSystem};
+
+/// Up to this order the bound is always taken over all rows.
+const MAX_EXACT_ORDER: usize = 1 << 15;
+
+/// Rounding of a measurement that is at most this part of the bound is not looked at more closely.
+const NEGLIGIBLE_ROUNDING: f64 = 1.0 / 64.0;
+
+/// Bounds are rounded up by this, which is more than the few operations behind them round.
+pub(super) const ROUND_UP: f64 = 1.0 + 16.0 * f64::EPSILON;
+
+/// The witness with what is known of its smallest row.
+#[derive(Debug)]
+pub(super) struct TrackedScaling {
+    scaling: ScalingVector,
+    min_v: f64,
+    /// At most `minᵢ wᵢ` and `minᵢ wᵢ / vᵢ`.
+    min_w: f64,
+    min_margin: f64,
+    /// Whether the least may have risen since.
+    is_loose: bool,
+    /// At least `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, where it is known for `A` as it is.
+    max_product_ratio: Option<f64>,
+    /// What rounding of the last measurement can come to.
+    rounding: Option<RoundingBound>,
+}
+
+/// At least `maxᵢ sᵢ / wᵢ`, `sᵢ` being the rounding of the measurement that this is of.
+#[derive(Debug, Clone, Copy)]
+struct RoundingBound {
+    measurement: u64,
+    quotient: f64,
+    /// By a pass over `A`, so that none would find less.
+    is_tight: bool,
+}
+
+impl TrackedScaling {
+    pub fn new(scaling: ScalingVector) -> Self {
+        let mut tracked = Self {
+            min_v: scaling.v().iter().copied().fold(f64::INFINITY, f64::min),
+            scaling,
+            min_w: 0.0,
+            min_margin: 0.0,
+            is_loose: true,
+            max_product_ratio: None,
+            rounding: None,
+        };
+        tracked.recompute_minima();
+        tracked
+    }
+
+    fn recompute_minima(&mut self) {
+        let (v, w) = (self.scaling.v(), self.scaling.w());
+        self.min_w = w.iter().copied().fold(f64::INFINITY, f64::min);
+        self.min_margin = v.iter().zip(w).map(|(v, w)| w / v).fold(f64::INFINITY, f64::min);
+        self.is_loose = false;
+    }
+
+    pub fn entry_changed(&mut self, change: &EntryChange) {
+        let before = self.scaling.w()[change.row];
+        self.scaling.update_entry(change.row, change.col, change.old, change.new);
+        let after = self.scaling.w()[change.row];
+        self.is_loose |= after > before && before <= self.min_w;
+        self.min_w = self.min_w.min(after);
+        self.min_margin = self.min_margin.min(after / self.scaling.v()[change.row]);
+        self.max_product_ratio = None;
+        if after < before {
+            // The row's quotient grows, if it was the largest: by this much.
+            self.rounding = self.rounding.filter(|_| after > 0.0).map(|rounding| RoundingBound {
+                quotient: rounding.quotient * (before / after) * ROUND_UP,
+                ..rounding
+            });
+        }
+    }
+
+    pub fn scaling(&self) -> &ScalingVector {
+        &self.scaling
+    }
+
+    /// At most `minᵢ wᵢ / vᵢ`. O(1), O(n) after a row sank and rose again.
+    pub fn margin(&mut self) -> f64 {
+        if self.min_margin <= 0.0 {
+            self.recompute_minima();
+        }
+        self.min_margin
+    }
+
+    /// At least `maxᵢ |b − A x|ᵢ / wᵢ`, of a witness that holds; `max_residual` is at least every `|rᵢ|` as kept.
+    /// O(n), and a product where the residual is measured.
+    pub fn quotient(&mut self, live: &mut LiveSystem, max_residual: f64) -> f64 {
+        if self.is_loose {
+            self.recompute_minima();
+        }
+        // What is measured now may be larger by what the kept one had drifted.
+        let max_residual = max_residual + live.drift();
+        if self.cached_rounding(live).is_none() && !live.is_fresh() {
+            live.measure();
+        }
+        let mut tracked_quotient = self.tracked_quotient(live, max_residual);
+        let measurements = live.measurements();
+        let rounding = self.rounding_bound(tracked_quotient, live);
+        if live.measurements() != measurements {
+            tracked_quotient = self.tracked_quotient(live, max_residual);
+        }
+        let underflow = if max_residual > 0.0 { f64::MIN_POSITIVE } else { 0.0 };
+        (tracked_quotient + live.drift() / self.min_w + rounding + underflow) * ROUND_UP
+    }
+
+    /// `maxᵢ |rᵢ| / wᵢ` of the residual as kept. O(n).
+    fn exact_tracked_quotient(&self, live: &LiveSystem) -> f64 {
+        max_quotient(&live.nodes, self.scaling.w(), |node| node.r) * ROUND_UP
+    }
+
+    /// The same, by the largest alone where the system is large.
+    fn tracked_quotient(&self, live: &LiveSystem, max_residual: f64) -> f64 {
+        match live.order() <= MAX_EXACT_ORDER || !max_residual.is_finite() {
+            true => self.exact_tracked_quotient(live),
+            false => max_residual / self.min_w * ROUND_UP,
+        }
+    }
+
+    /// What is known of the rounding of the last measurement.
+    fn cached_rounding(&self, live: &LiveSystem) -> Option<RoundingBound> {
+        self.rounding.filter(|rounding| rounding.measurement == live.measurements())
+    }
+
+    /// What rounding of the last measurement can come to: a guess from above where that is next to nothing
+    /// beside `durable`, O(n) for a residual that is fresh; else with a pass over `A`, by which a residual that
+    /// is not fresh is measured. Once for each measurement, then O(1).
+    fn rounding_bound(&mut self, tracked_quotient: f64, live: &mut LiveSystem) -> f64 {
+        if self.cached_rounding(live).is_none() && live.is_fresh() {
+            let coarse = self.rounding_from_maxima(live);
+            let quotient = match coarse <= NEGLIGIBLE_ROUNDING * tracked_quotient {
+                true => coarse,
+                false => self.rounding_from_vectors(live),
+            };
+            let measurement = live.measurements();
+            self.rounding = Some(RoundingBound { measurement, quotient, is_tight: false });
+        }
+        let cached = self.cached_rounding(live);
+        let is_enough = |cached: &RoundingBound| {
+            cached.is_tight || cached.quotient <= NEGLIGIBLE_ROUNDING * tracked_quotient
+        };
+        match cached.filter(is_enough) {
+            Some(cached) => cached.quotient,
+            None => {
+                let slacks = live.measure_with_slacks();
+                self.record_measurement(live.measurements(), &slacks)
+            }
+        }
+    }
+
+    /// At least `maxᵢ sᵢ / wᵢ` for a measurement of the `x` that is kept, without a look at `A`: a row's products
+    /// sum up to at most `Σⱼ |aᵢⱼ| vⱼ` times `maxⱼ |xⱼ| / vⱼ`. O(n).
+    fn rounding_from_vectors(&mut self, live: &LiveSystem) -> f64 {
+        let (v, w) = (self.scaling.v(), self.scaling.w());
+        let x_over_v = max_quotient(&live.nodes, v, |node| node.x);
+        let b_over_w = max_quotient(live.rhs(), w, |b| *b);
+        self.rounding_from_ratios(live, x_over_v, b_over_w)
+    }
+
+    /// The same, looser, by the greatest entries alone. O(1) for a residual that is fresh.
+    fn rounding_from_maxima(&mut self, live: &LiveSystem) -> f64 {
+        let x_over_v = live.x_max() / self.min_v * ROUND_UP;
+        self.rounding_from_ratios(live, x_over_v, live.rhs_max_bound() / self.min_w * ROUND_UP)
+    }
+
+    /// With at least `maxᵢ |xᵢ| / vᵢ` and `maxᵢ |bᵢ| / wᵢ`.
+    fn rounding_from_ratios(&mut self, live: &LiveSystem, x_over_v: f64, b_over_w: f64) -> f64 {
+        let size_over_w = (x_over_v * self.max_product_ratio(live) + b_over_w) * ROUND_UP;
+        let terms = live.max_row_entries;
+        // What vanishes is no part of the size.
+        (slack(terms, size_over_w) + slack(terms, 0.0) / self.min_w) * ROUND_UP
+    }
+
+    /// At least `maxᵢ Σⱼ |aᵢⱼ| vⱼ / wᵢ`, as `wᵢ = 2 |aᵢᵢ| vᵢ − Σⱼ |aᵢⱼ| vⱼ`. O(n) after a change of `A`, else O(1).
+    fn max_product_ratio(&mut self, live: &LiveSystem) -> f64 {
+        let (v, w) = (self.scaling.v(), self.scaling.w());
+        *self.max_product_ratio.get_or_insert_with(|| {
+            let rows = live.nodes.iter().zip(v.iter().zip(w));
+            let products = rows.map(|(node, (v, w))| 2.0 * node.diagonal_bound() * v - w);
+            max_quotient(&products.collect::<Vec<_>>(), w, |products| *products) * ROUND_UP
+        })
+    }
+
+    fn record_measurement(&mut self, measurement: u64, slacks: &[f64]) -> f64 {
+        let quotient = max_quotient(slacks, self.scaling.w(), |slack| *slack) * ROUND_UP;
+        self.rounding = Some(RoundingBound { measurement, quotient, is_tight: true });
+        quotient
+    }
+}
+
+/// The greatest `|over(row)| / under` for positive `under`, up to rounding; infinite if one is not a number. In
+/// lanes that the compiler can put side by side.
+fn max_quotient<T>(rows: &[T], denominators: &[f64], numerator: impl Fn(&T) -> f64) -> f64 {
+    const LANES: usize = 4;
+    assert!(rows.len() == denominators.len());
+    let (mut max, mut non_finite) = ([0.0_f64; LANES], [0.0; LANES]);
+    let mut accumulate = |lane: usize, row: &T, denominators: f64| {
+        let quotient = (numerator(row) / denominators).abs();
+        max[lane] = if quotient > max[lane] { quotient } else { max[lane] };
+        // 0 but for what is not finite.
+        non_finite[lane] += 0.0 * quotient;
+    };
+    let (chunks, rest) = rows.as_chunks::<LANES>();
+    let (denominator_chunks, denominator_rest) = denominators.as_chunks::<LANES>();
+    for (rows, denominators) in chunks.iter().zip(denominator_chunks) {
+        (0..LANES).for_each(|lane| accumulate(lane, &rows[lane], denominators[lane]));
+    }
+    rest.iter()
+        .zip(denominator_rest)
+        .for_each(|(row, denominators)| accumulate(0, row, *denominators));
+    match non_finite.iter().sum::<f64>() == 0.0 {
+        true => max.into_iter().fold(0.0, f64::max),
+        false => f64::INFINITY,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::f64::consts::PI;
+
+    use super::*;
+    use crate::gallery;
+    use crate::types::update::{Change, Update};
+
+    #[test]
+    fn max_quotient_finds_maximum_and_non_finite_at_any_index() {
+        for len in 1..12 {
+            let denominators: Vec<f64> = (0..len).map(|row| 1.0 + row as f64).collect();
+            for index in 0..len {
+                let mut numerator = vec![0.5; len];
+                numerator[index] = -7.0 * denominators[index];
+                assert_eq!(
+                    max_quotient(&numerator, &denominators, |numerator| *numerator),
+                    7.0,
+                    "{index} of {len}"
+                );
+                for value in [f64::NAN, f64::NEG_INFINITY] {
+                    numerator[index] = value;
+                    let found = max_quotient(&numerator, &denominators, |numerator| *numerator);
+                    assert_eq!(found, f64::INFINITY, "{value} at {index} of {len}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn matrix_free_rounding_bound_covers_every_row() {
+        let wave = |index: usize| (PI * (index + 1) as f64 / 21.0).sin();
+        let systems = [
+            (gallery::diagonally_dominant(400, 2_000, 5), vec![1.0; 400]),
+            (
+                gallery::poisson_2d(20, 5),
+                (0..400).map(|index| wave(index / 20) * wave(index % 20)).collect(),
+            ),
+        ];
+        for (system, v) in systems {
+            let system = system.expect("the size is in range");
+            let mut tracked =
+                TrackedScaling::new(ScalingVector::verify(system.rows(), v).expect("an H-matrix"));
+            let x: Vec<f64> = (0..400).map(|row| ((row % 9) as f64 - 4.0) * 1e3).collect();
+            let threshold = 1e-8;
+            let mut live = LiveSystem::new(system, &x, threshold, 10_000).unwrap();
+            let slacks = live.measure_with_slacks();
+            let bound = tracked.rounding_from_vectors(&live);
+            let by_rows = tracked.record_measurement(live.measurements(), &slacks);
+            assert!(by_rows <= bound && bound <= 1e4 * by_rows, "{by_rows:e} and {bound:e}");
+            let coarse = tracked.rounding_from_maxima(&live);
+            assert!(bound <= coarse && coarse <= 1e4 * bound, "{bound:e} and {coarse:e}");
+
+            // A row that has next to nothing left of its witness is moved the most by what its rounding does.
+            let (row, margin) = (7, 1e-6 * tracked.scaling().w()[7]);
+            let increment = (tracked.scaling().w()[row] - margin) / tracked.scaling().v()[0];
+            let mut update = Update::default();
+            update.edit_entry(
+                row,
+                0,
+                Change::Set(live.matrix().value(row, 0).abs() + increment),
+                None,
+            );
+            let applied = live.apply(&update).unwrap();
+            tracked.entry_changed(&applied.entries[0]);
+            assert!(tracked.scaling().is_valid());
+            let slacks = live.measure_with_slacks();
+            let bound = tracked.rounding_from_vectors(&live);
+            let by_rows = tracked.record_measurement(live.measurements(), &slacks);
+            assert!(by_rows <= bound, "{by_rows:e} and {bound:e} after a change");
+            assert!(bound <= tracked.rounding_from_maxima(&live), "after a change");
+        }
+    }
+}

@@ -1,0 +1,469 @@
+//! New solves of a live system as a whole, for systems that the engines of changes are not made for: singular
+//! ones, rows of very different scales, and whatever those engines have not settled. What a live session says of
+//! such a system is then what a new session says of it.
+//!
+//! The solve works on a copy, from zero, so that nothing of an `x` that solved nothing stays. Changes on the way
+//! are for the next one. While only `b` changes, the next one has the factor of the last.
+//!
+//! The same machinery resolves updates near the rounding floor when no factorization is in use. A correction solve
+//! computes `r = b − A x` in twice the working precision, solves `A d = r`, and rounds `x + d` once.
+
+use super::LiveState;
+use super::norm_estimate::InverseNormEstimate;
+use crate::analysis::Analysis;
+use crate::cold::ColdSolve;
+use crate::live::report::Settlement;
+use crate::sparse::kernel;
+use crate::sparse::system::LinearSystem;
+use crate::types::accuracy::{Accuracy, BoundKind, ErrorBound};
+use crate::types::cancel::CancelToken;
+use crate::types::options::Options;
+use crate::types::outcome::{MethodError, Outcome, Preparation, Step, StopReason, Work};
+use crate::types::undetermined::Undetermined;
+
+/// The range of tolerances for a correction solve. Below it, the correction has a rounding floor of its own.
+const CORRECTION_TOLERANCES: (f64, f64) = (1e-12, 1e-2);
+
+/// Correction solves for one version. Each gains up to 12 digits, and live values span 60.
+const MAX_CORRECTIONS: u32 = 8;
+
+/// Who solves the whole system, and what was found out so.
+#[derive(Debug, Default)]
+pub(super) struct ColdFallback {
+    /// Only a new solve may call the system settled.
+    is_required: bool,
+    running: Option<RunningSolve>,
+    /// A finished solve with a factorization or preconditioner of the current matrix.
+    reusable: Option<Box<ColdSolve>>,
+    /// The version that changed the matrix last.
+    matrix_version: u64,
+    result: Option<ColdResult>,
+    /// The version that was corrected last, and how many times.
+    corrections: (u64, u32),
+}
+
+/// A solve that is under way.
+#[derive(Debug)]
+struct RunningSolve {
+    solve: Box<ColdSolve>,
+    version: u64,
+    target: SolveTarget,
+}
+
+/// What a solve solves for.
+#[derive(Debug, Clone, Copy)]
+enum SolveTarget {
+    Solution,
+    /// A correction of `x`, for a version with this residual threshold.
+    Correction {
+        residual_threshold: f64,
+    },
+}
+
+/// What a solve came to.
+#[derive(Debug)]
+struct ColdResult {
+    version: u64,
+    is_solved: bool,
+    residual_threshold: f64,
+    accuracy: Accuracy,
+}
+
+/// What one piece of a new solve came to.
+#[derive(Debug)]
+pub enum FallbackStep {
+    Advanced(Work),
+    Prepared(Preparation),
+    /// `x` solves the system of the present version, or of an earlier one.
+    Settled(Work),
+    Stopped(StopReason),
+    Rejected(MethodError),
+}
+
+impl LiveState {
+    /// Whether the whole system is to be solved before anybody else works.
+    pub fn needs_cold_solve(&self) -> bool {
+        self.fallback.running.is_some() || self.next_cold_target().is_some()
+    }
+
+    /// What the next solve would solve for, if one is due.
+    fn next_cold_target(&self) -> Option<SolveTarget> {
+        let may_correct = match self.cold_result() {
+            None if self.fallback.is_required => return Some(SolveTarget::Solution),
+            None => !self.has_factorization() && self.tolerance.rhs_norm() > 0.0,
+            Some(result) => result.is_solved,
+        };
+        let residual_threshold = self.residual_threshold();
+        (may_correct && self.needs_refinement())
+            .then_some(SolveTarget::Correction { residual_threshold })
+    }
+
+    /// Has the whole system solved, because nobody settles it. Once for each version; whether it will be.
+    pub fn request_cold_solve(&mut self) -> bool {
+        let is_new = self.cold_result().is_none();
+        self.fallback.is_required |= is_new;
+        is_new
+    }
+
+    /// What the next piece of a new solve is expected to take, and whether that is a set-up.
+    pub fn next_cold_work(&self) -> (Work, bool) {
+        match &self.fallback.running {
+            Some(RunningSolve { solve, .. }) => (solve.next_step_work(), !solve.is_ready()),
+            None => (self.copy_work(), false),
+        }
+    }
+
+    /// A copy of the system, and its analysis.
+    fn copy_work(&self) -> Work {
+        let nonzeros = 8 * self.system.matrix().nonzeros() as u64 + self.system.order() as u64;
+        Work { nonzeros, flops: nonzeros }
+    }
+
+    /// Bytes that the next piece is predicted to take beyond those that are held.
+    pub(super) fn next_cold_bytes(&self) -> u64 {
+        match (&self.fallback.running, &self.fallback.reusable) {
+            (Some(RunningSolve { solve, .. }), _) => solve.next_step_bytes(),
+            (None, Some(_)) => 0,
+            (None, None) => self.system.snapshot_bytes(),
+        }
+    }
+
+    /// Does the next piece of it: the copy, a set-up, or as many iterations as fit into `max_entries`.
+    pub fn advance_cold_solve(&mut self, max_entries: u64) -> FallbackStep {
+        let Some(mut running) = self.fallback.running.take() else {
+            return self.begin_cold_solve();
+        };
+        let mut work = Work::default();
+        while work.nonzeros <= max_entries {
+            match running.solve.step() {
+                Step::Prepared(preparation) => {
+                    self.fallback.running = Some(running);
+                    return FallbackStep::Prepared(preparation);
+                }
+                Step::Iterated(progress) => work += progress.work,
+                // A set-up may follow, which is a piece of its own.
+                Step::Switched(_) => break,
+                Step::Finished(outcome) => {
+                    let RunningSolve { solve, version, target } = running;
+                    return match target {
+                        SolveTarget::Solution => self.apply_solution(solve, version, outcome, work),
+                        SolveTarget::Correction { residual_threshold } => self.apply_correction(
+                            solve,
+                            (version, residual_threshold),
+                            outcome,
+                            work,
+                        ),
+                    };
+                }
+            }
+        }
+        self.fallback.running = Some(running);
+        FallbackStep::Advanced(work)
+    }
+
+    fn begin_cold_solve(&mut self) -> FallbackStep {
+        let work = self.copy_work();
+        let target = self.next_cold_target().unwrap_or(SolveTarget::Solution);
+        let (rhs, tolerance) = match target {
+            SolveTarget::Solution => (self.system.rhs().to_vec(), self.options().tolerance),
+            SolveTarget::Correction { .. } => {
+                // The correction is relative to x as it is now.
+                self.warm.abandon();
+                let residual = self.system.accurate_residual(&self.copy_x());
+                let target_norm =
+                    self.update_tolerance.limit().min(0.5 * self.tolerance.target_norm());
+                let (min, max) = CORRECTION_TOLERANCES;
+                let tolerance = (target_norm / kernel::norm2(&residual)).max(min).min(max);
+                (residual, tolerance)
+            }
+        };
+        if rhs.iter().any(|it| !it.is_finite()) {
+            self.request_cold_solve();
+            self.update_tolerance.is_refined = true;
+            return FallbackStep::Advanced(work);
+        }
+        match self.new_cold_solve(rhs, tolerance) {
+            Ok(mut solve) => {
+                solve.set_cancel_token(self.cancel.clone());
+                let solve = Box::new(solve);
+                self.fallback.running = Some(RunningSolve { solve, version: self.version, target });
+                FallbackStep::Advanced(work)
+            }
+            // Nobody needs a method for that.
+            Err(_) if self.solve_if_rhs_is_zero() => {
+                let result = ColdResult { is_solved: true, ..ColdResult::unsolved(self.version) };
+                self.fallback.result = Some(result);
+                self.update_tolerance.is_refined = true;
+                FallbackStep::Settled(work)
+            }
+            Err(error) => {
+                self.fallback.result = Some(ColdResult::unsolved(self.version));
+                FallbackStep::Rejected(error)
+            }
+        }
+    }
+
+    /// Creates a solve for the current matrix and a finite right-hand side.
+    fn new_cold_solve(&mut self, rhs: Vec<f64>, tolerance: f64) -> Result<ColdSolve, MethodError> {
+        if let Some(solve) = self.fallback.reusable.take() {
+            return Ok(solve.with_rhs(rhs, tolerance));
+        }
+        let system = LinearSystem::new(self.system.matrix().to_matrix(), rhs)
+            .expect("values are checked before they are stored");
+        let analysis = Analysis::new(&system);
+        ColdSolve::new(system, analysis, None, Options { tolerance, ..self.options().clone() })
+    }
+
+    /// Adds a correction to `x`. Without a solve from scratch to vouch for the version, the result has to meet the
+    /// ordinary thresholds, or that solve follows.
+    fn apply_correction(
+        &mut self,
+        mut solve: Box<ColdSolve>,
+        (version, residual_threshold): (u64, f64),
+        outcome: Outcome,
+        work: Work,
+    ) -> FallbackStep {
+        let is_current = version == self.version;
+        let has_cold_result = self.fallback.result.as_ref().is_some_and(|it| it.version == version);
+        let is_usable = match &outcome {
+            Outcome::Converged { .. } => has_cold_result || solve.undetermined().is_empty(),
+            // What is left is the imbalance of a singular system, which was found to be within the tolerance.
+            Outcome::Stopped(StopReason::Inconsistent { .. }) => has_cold_result,
+            Outcome::Stopped(_) => false,
+        };
+        let mut x = self.copy_x();
+        kernel::add_scaled(&mut x, 1.0, solve.solution());
+        if !(is_usable && self.system.replace_x(&x).is_ok()) {
+            return self.reject_correction(outcome, has_cold_result && is_current, work);
+        }
+        if let Some(result) = self.fallback.result.as_mut().filter(|_| has_cold_result) {
+            result.tighten(solve.error_bound(), kernel::max_abs(&x));
+        }
+        // One correction gains at most 12 digits. Another one follows if this one started above the floor and paid off.
+        let (before, after) = (solve.rhs_norm(), solve.true_residual_norm());
+        let (last, count) = self.fallback.corrections;
+        self.fallback.corrections = (version, if last == version { count + 1 } else { 1 });
+        let needs_more = self.fallback.corrections.1 < MAX_CORRECTIONS
+            && before > self.attainable_limit()
+            && self.update_tolerance.limit() < after
+            && after < 1e-3 * before;
+        self.update_tolerance.is_refined = is_current && !needs_more;
+        self.norm_estimate.observe(solve.inverse_norm_estimate());
+        self.record_norm(self.system.residual_norm());
+        let residual_norm = after + self.attainable_limit();
+        let is_solved = !needs_more && (residual_norm <= residual_threshold || has_cold_result);
+        self.last_settlement = is_solved.then(|| Settlement {
+            version,
+            residual_norm,
+            residual_threshold: residual_threshold.max(residual_norm),
+        });
+        if self.update_tolerance.is_refined && !self.is_settled() {
+            self.last_settlement = None;
+            self.request_cold_solve();
+        }
+        self.fallback.reusable = Some(solve).filter(|_| version >= self.fallback.matrix_version);
+        FallbackStep::Settled(work)
+    }
+
+    /// Decides what follows a correction solve that failed. `is_last` tells whether the current version has already been
+    /// solved from scratch.
+    fn reject_correction(&mut self, outcome: Outcome, is_last: bool, work: Work) -> FallbackStep {
+        match outcome {
+            _ if !is_last => {
+                self.request_cold_solve();
+                FallbackStep::Advanced(work)
+            }
+            // Rounding allows nothing better than the solution from scratch.
+            Outcome::Converged { .. }
+            | Outcome::Stopped(StopReason::PrecisionLimit { .. } | StopReason::Singular { .. }) => {
+                self.update_tolerance.is_refined = true;
+                FallbackStep::Settled(work)
+            }
+            Outcome::Stopped(reason) => {
+                self.fallback.is_required = true;
+                self.fallback.result.iter_mut().for_each(|result| result.is_solved = false);
+                FallbackStep::Stopped(reason)
+            }
+        }
+    }
+
+    fn apply_solution(
+        &mut self,
+        mut solve: Box<ColdSolve>,
+        version: u64,
+        outcome: Outcome,
+        work: Work,
+    ) -> FallbackStep {
+        let is_solved = matches!(outcome, Outcome::Converged { .. });
+        self.warm.abandon();
+        self.system.replace_x(solve.solution()).expect("a solve ends with a finite x");
+        let result = ColdResult::from_solve(&mut solve, version, is_solved);
+        // What was learned about earlier matrices must not make this one look ill conditioned.
+        self.norm_estimate = InverseNormEstimate::new(solve.inverse_norm_estimate());
+        self.rebuild_row_stats();
+        self.record_norm(self.system.residual_norm());
+        self.relaxation_failed = false;
+        let is_resolved = solve.has_factorization()
+            || !self.is_near_floor() && self.residual_max_bound <= self.update_tolerance.limit();
+        self.update_tolerance.is_refined = version == self.version && is_resolved;
+        self.last_settlement =
+            (is_solved && (is_resolved || version < self.version)).then(|| Settlement {
+                version,
+                residual_norm: solve.true_residual_norm(),
+                residual_threshold: solve.residual_threshold(),
+            });
+        // The matrix may be another by now.
+        let is_same_matrix = version >= self.fallback.matrix_version;
+        let needs_special_handling = if is_same_matrix {
+            solve.needs_special_handling()
+        } else {
+            self.needs_special_handling()
+        };
+        self.fallback.is_required =
+            !is_solved || needs_special_handling || self.is_ill_conditioned();
+        self.fallback.result = Some(result);
+        let is_useful = self.fallback.is_required && is_same_matrix;
+        let is_reusable = is_solved || solve.has_factorization();
+        self.fallback.reusable = Some(solve).filter(|_| is_useful && is_reusable);
+        match outcome {
+            Outcome::Converged { .. } => FallbackStep::Settled(work),
+            Outcome::Stopped(reason) => FallbackStep::Stopped(reason),
+        }
+    }
+
+    /// What a solve has found out about the present version.
+    fn cold_result(&self) -> Option<&ColdResult> {
+        self.fallback.result.as_ref().filter(|cold_result| cold_result.version == self.version)
+    }
+
+    pub(super) fn has_cold_result(&self) -> bool {
+        self.cold_result().is_some()
+    }
+
+    /// Whether only a solve from scratch may settle the system.
+    pub(super) fn requires_cold_result(&self) -> bool {
+        self.fallback.is_required
+    }
+
+    /// Whether the system is solved, if a solve from scratch decides that. Its verdict is final for its version.
+    pub(super) fn is_settled_by_cold_solve(&self) -> Option<bool> {
+        let result = self.cold_result().map(|result| result.is_solved);
+        result.or(self.fallback.is_required.then_some(false))
+    }
+
+    /// The threshold of the residual norm, if a solve from scratch has decided the current version.
+    pub(super) fn cold_threshold(&self) -> Option<f64> {
+        // The live system measures in working precision, which adds its own rounding errors.
+        let measured = |it: &ColdResult| {
+            if it.is_solved && self.system.is_fresh() { self.residual_norm_bound } else { 0.0 }
+        };
+        self.cold_result().map(|result| result.residual_threshold.max(measured(result)))
+    }
+
+    pub(super) fn required_cold_bound(&self) -> Option<ErrorBound> {
+        self.cold_result()
+            .filter(|_| self.fallback.is_required)
+            .map(|result| result.accuracy.error_bound)
+    }
+
+    /// What a solve of the present version has found, which stands while `x` is that of the solve.
+    pub(super) fn converged_cold_bound(&self) -> Option<ErrorBound> {
+        let result = self.cold_result().filter(|result| result.is_solved)?;
+        Some(result.accuracy.error_bound).filter(|bound| bound.kind != BoundKind::None)
+    }
+
+    /// All that is known of how good `x` is.
+    pub fn accuracy(&mut self) -> Accuracy {
+        let error_bound = self.error_bound();
+        let cold_accuracy = self.cold_result().map(|result| result.accuracy.clone());
+        match (error_bound.kind, cold_accuracy) {
+            (BoundKind::None, Some(accuracy)) => accuracy,
+            (_, Some(accuracy)) => Accuracy { error_bound, ..accuracy },
+            (BoundKind::None, None) => Accuracy::from_bound(error_bound),
+            (_, None) => {
+                let error = error_bound.relative.unwrap_or(f64::INFINITY);
+                let accuracy_warning = Accuracy::accuracy_warning(error, 0.0).map(str::to_owned);
+                Accuracy { accuracy_warning, ..Accuracy::from_bound(error_bound) }
+            }
+        }
+    }
+
+    /// What `A` leaves open, as far as that is known of the present version.
+    pub fn undetermined(&self) -> &[Undetermined] {
+        self.cold_result().map_or(&[], |result| &result.accuracy.undetermined)
+    }
+}
+
+impl ColdResult {
+    fn from_solve(solve: &mut ColdSolve, version: u64, is_solved: bool) -> Self {
+        let (accuracy, residual_threshold) = (solve.accuracy(), solve.residual_threshold());
+        Self { version, is_solved, residual_threshold, accuracy }
+    }
+
+    /// Replaces the error bound after a correction of `x`, whose largest entry is now `size`. The error of `x` is that
+    /// of the correction plus one rounding.
+    fn tighten(&mut self, correction_bound: ErrorBound, size: f64) {
+        let absolute = correction_bound.absolute + f64::EPSILON * size;
+        let Accuracy { error_bound, accuracy_warning, .. } = &mut self.accuracy;
+        if absolute < error_bound.absolute {
+            let was_tight = error_bound.is_tight();
+            *error_bound = ErrorBound::new(correction_bound.kind, absolute, size);
+            // A warning beside a tight bound is about the conditioning of the matrix, and stays.
+            accuracy_warning.take_if(|_| !was_tight && error_bound.is_tight());
+        }
+    }
+
+    fn unsolved(version: u64) -> Self {
+        let accuracy = Accuracy::from_bound(ErrorBound::NONE);
+        Self { version, is_solved: false, residual_threshold: 0.0, accuracy }
+    }
+}
+
+impl ColdFallback {
+    /// For a system that was solved as a whole just now, which counts as version 0.
+    pub fn after_solve(solve: &mut ColdSolve) -> Self {
+        let Some(outcome) = solve.outcome().cloned() else {
+            return Self { is_required: solve.needs_special_handling(), ..Self::default() };
+        };
+        let is_solved = matches!(outcome, Outcome::Converged { .. });
+        let result = ColdResult::from_solve(solve, 0, is_solved);
+        let is_required = !is_solved || solve.needs_special_handling();
+        Self { is_required, result: Some(result), ..Self::default() }
+    }
+
+    /// Versions are counted from here on.
+    pub fn set_initial_version(&mut self, version: u64) {
+        self.matrix_version = version;
+        self.result.iter_mut().for_each(|result| result.version = version);
+    }
+
+    /// The matrix is another from this version on.
+    pub fn matrix_changed(&mut self, version: u64) {
+        (self.reusable, self.matrix_version) = (None, version);
+    }
+
+    /// Nothing that was found out counts any more.
+    pub fn clear(&mut self) {
+        (self.running, self.reusable, self.result) = (None, None, None);
+    }
+
+    /// Lets the verdict on the previous version stand for `version`, which is the same system.
+    pub fn carry_result_to(&mut self, version: u64) {
+        if let Some(result) = self.result.as_mut().filter(|it| it.version + 1 == version) {
+            result.version = version;
+        }
+    }
+
+    pub fn set_cancel_token(&mut self, token: &CancelToken) {
+        self.running.iter_mut().for_each(|running| running.solve.set_cancel_token(token.clone()));
+    }
+
+    pub fn release_workspace(&mut self) {
+        (self.running, self.reusable) = (None, None);
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let running = self.running.iter().map(|running| &running.solve);
+        running.chain(&self.reusable).map(|solve| solve.memory_bytes()).sum()
+    }
+}

@@ -1,0 +1,151 @@
+//! Who may work on a live system, and what that is foreseen to take. An engine whose set-up is made in the
+//! background offers what it can do without it, or nothing.
+
+use super::LiveState;
+use crate::live::relax;
+use crate::live::report::{CostEstimate, SetupKind, Strategy};
+use crate::types::options::MethodName;
+use crate::types::outcome::Work;
+
+/// What the rows that are to be relaxed tell of the work ahead, from some of them.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ResidualSample {
+    relaxation: Work,
+    relaxation_step: Work,
+    /// `‖r‖₂` at about.
+    norm: f64,
+}
+
+impl LiveState {
+    /// Who may work now and what that is foreseen to take, in no order. Empty while the system is
+    /// settled, but for what is worth setting up meanwhile, and where nothing can settle it.
+    pub fn cost_estimates(&self) -> Vec<CostEstimate> {
+        let is_settled = self.is_settled();
+        if self.requires_cold_result() || (is_settled && self.tolerance.rhs_norm() == 0.0) {
+            return vec![];
+        }
+        Strategy::ALL
+            .into_iter()
+            .filter_map(|strategy| self.estimate(strategy, is_settled))
+            .collect()
+    }
+
+    fn estimate(&self, strategy: Strategy, is_settled: bool) -> Option<CostEstimate> {
+        let estimate = match strategy {
+            Strategy::Relaxation => self.estimate_relaxation(is_settled)?,
+            Strategy::FactorUpdate => self.estimate_factor_update(is_settled)?,
+            Strategy::Iteration => self.estimate_iteration(is_settled)?,
+        };
+        (!is_settled || estimate.setup.nonzeros > 0).then_some(estimate)
+    }
+
+    fn estimate_relaxation(&self, is_settled: bool) -> Option<CostEstimate> {
+        if self.relaxation_failed || !self.allows_relaxation() || self.needs_refinement() {
+            return None;
+        }
+        let setup = match self.proof.holds() {
+            true => Work::default(),
+            false if self.may_search() => {
+                self.proof.search_work(self.system.matrix().stored_rows())
+            }
+            false => return None,
+        };
+        let (predicted, step) = match is_settled {
+            true => Default::default(),
+            false => {
+                let sample = self.sample_residual();
+                (sample.relaxation, sample.relaxation_step)
+            }
+        };
+        Some(CostEstimate {
+            strategy: Strategy::Relaxation,
+            predicted,
+            setup,
+            step,
+            version: self.version,
+        })
+    }
+
+    /// Methods that were asked for by name do all the work themselves, but those that relax.
+    fn allows_relaxation(&self) -> bool {
+        match self.warm.options().method {
+            MethodName::Hybrid | MethodName::GaussSeidel => true,
+            MethodName::Jacobi
+            | MethodName::Cg
+            | MethodName::Bicgstab
+            | MethodName::Gmres
+            | MethodName::Direct => false,
+        }
+    }
+
+    fn estimate_factor_update(&self, is_settled: bool) -> Option<CostEstimate> {
+        let factor_update =
+            self.factor_update.as_ref().filter(|_| !self.is_pending(SetupKind::FactorUpdate))?;
+        let (predicted, setup) = factor_update.predicted_work(&self.system)?;
+        let predicted = if is_settled { Work::default() } else { predicted };
+        Some(CostEstimate {
+            strategy: Strategy::FactorUpdate,
+            predicted,
+            setup,
+            step: predicted,
+            version: self.version,
+        })
+    }
+
+    fn estimate_iteration(&self, is_settled: bool) -> Option<CostEstimate> {
+        let cannot_refine = self.needs_refinement() && !self.warm.is_direct();
+        if is_settled || cannot_refine || self.warm.stop().is_some() {
+            return None;
+        }
+        let norm =
+            self.sample_residual().norm.max(self.tolerance.norm_bound_from_rows(0.0)).min(f64::MAX);
+        let (predicted, mut setup) = self.warm.predicted_work(
+            &self.system,
+            self.class_tracker.class(),
+            norm,
+            self.warm_goal(),
+        )?;
+        if self.is_dominance_uncertain() {
+            if self.is_pending(SetupKind::Scaling) {
+                return None;
+            }
+            if self.proof.has_changed_since_search() {
+                setup = self.proof.search_work(self.system.matrix().stored_rows());
+            }
+        }
+        let step = self.warm.step_work(&self.system);
+        Some(CostEstimate {
+            strategy: Strategy::Iteration,
+            predicted,
+            setup,
+            step,
+            version: self.version,
+        })
+    }
+
+    /// A run of the iteration moves no row before it ends: one look is enough for all of it.
+    fn sample_residual(&self) -> ResidualSample {
+        let cached = self.cached_sample.filter(|_| self.warm.is_running());
+        cached.unwrap_or_else(|| ResidualSample {
+            relaxation: relax::predicted_work(&self.system, self.tolerance.row_threshold()),
+            relaxation_step: relax::step_work(&self.system, &self.tolerance),
+            norm: self.system.approx_active_norm(),
+        })
+    }
+
+    /// To be called when the iteration has worked.
+    pub(super) fn cache_sample(&mut self) {
+        self.cached_sample = self.warm.is_running().then(|| self.sample_residual());
+    }
+
+    pub(super) fn has_no_work(&self, strategy: Strategy) -> bool {
+        let needs_setup = match strategy {
+            Strategy::Relaxation => !self.proof.holds(),
+            Strategy::FactorUpdate => {
+                self.estimate_factor_update(true).is_some_and(|o| o.setup.nonzeros > 0)
+            }
+            Strategy::Iteration => false,
+        };
+        self.is_settled() && !needs_setup
+    }
+}

@@ -1,0 +1,266 @@
+//! Single entries of a live system, brought closer than the kept `x` has them: what is known already, then
+//! pushes on the present residual, then a solve with the factor that the session holds. Nothing of the
+//! state is changed, so that asking costs only what is read.
+
+use crate::bounds::Residual;
+use crate::entries::{
+    BoundKind, Deadline, EntryEstimate, EntryMethod, EntryOptions, EntryOutcome, EntryQuery,
+    EntryResult, EntrySource, PushWorkspace, bidirectional, correct_entry, push,
+};
+use crate::live::state::LiveState;
+use crate::live::system::LiveSystem;
+use crate::types::outcome::Work;
+
+/// Entries that the pushes of one inquiry may read, about 5 ms. Who wants more has the session settle the
+/// whole system.
+pub const MAX_PUSH_ENTRIES: u64 = 1 << 21;
+
+/// Pushes may read this part of what a solve with the factor is foreseen to.
+const PUSH_BUDGET_DIVISOR: u64 = 2;
+
+/// Entries of one state of a live system, asked for one after the other.
+#[derive(Debug)]
+pub struct LiveEntrySolver<'a> {
+    state: &'a mut LiveState,
+    options: EntryOptions,
+    deadline: Deadline<'a>,
+    /// What bounds the errors of all rows with the witness, where there is one.
+    quotient: Option<f64>,
+    workspace: Option<PushWorkspace>,
+    touched_entries: u64,
+    /// What pushes and solves may still read.
+    push_budget: u64,
+}
+
+impl LiveState {
+    /// Opens an inquiry into the present state, changes that were accepted included. O(n), as
+    /// [`error_bound`](Self::error_bound).
+    pub fn entry_solver<'a>(
+        &'a mut self,
+        options: EntryOptions,
+        deadline: Deadline<'a>,
+    ) -> LiveEntrySolver<'a> {
+        let row_max = self.max_row_residual();
+        let quotient = self.proof.quotient(&mut self.system, row_max);
+        LiveEntrySolver {
+            state: self,
+            options,
+            deadline,
+            quotient,
+            workspace: None,
+            touched_entries: 0,
+            push_budget: MAX_PUSH_ENTRIES,
+        }
+    }
+
+    /// What an inquiry into so many entries takes at most, foreseen.
+    pub fn entry_query_work(&self, entries: usize) -> Work {
+        let solves = self.entry_solve_entries().unwrap_or(0).saturating_mul(entries as u64);
+        let pushes = if self.proof.holds() { MAX_PUSH_ENTRIES } else { 0 };
+        let nonzeros = solves + pushes.min(8 * self.nonzeros() as u64) + self.order() as u64;
+        Work { nonzeros, flops: 2 * nonzeros }
+    }
+
+    /// Entries that a solve for one entry would read: the factor twice, `A` by rows and by columns. Only a
+    /// symmetric `A` is its own transpose.
+    fn entry_solve_entries(&self) -> Option<u64> {
+        let factor_entries = self.factor_update.as_ref()?.solve_entries()?;
+        let is_symmetric = self.class_tracker.class().is_symmetric;
+        is_symmetric.then(|| factor_entries + 2 * self.nonzeros() as u64)
+    }
+}
+
+impl LiveEntrySolver<'_> {
+    /// Tells `x*_entry` of the present system; none beyond the last row. `entries_left` entries will be
+    /// asked for, this one included, and share what pushes may read.
+    pub fn solve(&mut self, entry: usize, entries_left: usize) -> Option<EntryResult> {
+        let mut solve = self.read(entry)?;
+        if self.is_accurate_enough(&solve) {
+            solve.outcome = EntryOutcome::Reached;
+            return Some(solve);
+        }
+        let mut end = EntryOutcome::Unknown;
+        if let Some(found) = self.push(entry, entries_left) {
+            solve.touched_entries += found.touched_entries;
+            (solve.pushes, solve.walks) = (found.pushes, found.walks);
+            end = found.outcome;
+            keep_tighter(&mut solve, &found);
+        }
+        if !self.is_accurate_enough(&solve) {
+            end = self.correct(&mut solve).unwrap_or(end);
+        }
+        solve.outcome = match () {
+            () if self.is_accurate_enough(&solve) => EntryOutcome::Reached,
+            () if solve.kind == BoundKind::None => EntryOutcome::Unknown,
+            () if !self.deadline.has_time_left() => EntryOutcome::OutOfTime,
+            () if end == EntryOutcome::Unknown => EntryOutcome::PrecisionLimit,
+            () => end,
+        };
+        Some(solve)
+    }
+
+    /// Entries read so far, by everything.
+    pub fn touched_entries(&self) -> u64 {
+        self.touched_entries
+    }
+
+    fn is_accurate_enough(&self, result: &EntryResult) -> bool {
+        let value = result.value.unwrap_or(0.0);
+        result.kind != BoundKind::None
+            && result.bound <= self.options.accuracy.max_error(value, result.bound)
+    }
+
+    fn remaining_budget(&self) -> u64 {
+        self.options.max_entries.saturating_sub(self.touched_entries)
+    }
+
+    /// The entry of the kept `x`.
+    fn read(&mut self, entry: usize) -> Option<EntryResult> {
+        let (value, bound) = self.state.read(entry)?;
+        let kind = BoundKind::from(bound.kind);
+        let reason = match kind {
+            BoundKind::None => "nothing bounds the error of the kept x".to_owned(),
+            _ => format!("the kept x has it to {:.1e}, {}", bound.absolute, kind.as_str()),
+        };
+        self.touched_entries += 1;
+        let undetermined = self.state.undetermined().iter().filter(|part| part.may_contain(entry));
+        let reasons =
+            std::iter::once(reason).chain(undetermined.map(ToString::to_string)).collect();
+        Some(EntryResult {
+            entry,
+            value: Some(value),
+            kind,
+            bound: bound.absolute,
+            failure_probability: 0.0,
+            method: EntryMethod::Read,
+            reasons,
+            touched_entries: 1,
+            pushes: 0,
+            walks: 0,
+            outcome: EntryOutcome::Unknown,
+        })
+    }
+
+    /// Pushes on the present residual, with walks from what is left where a bound may fail.
+    fn push(&mut self, entry: usize, entries_left: usize) -> Option<EntryEstimate> {
+        // Without a witness nothing says what is left over.
+        let quotient = self.quotient?;
+        let solve = self.state.entry_solve_entries();
+        let share = self.push_budget / entries_left.max(1) as u64;
+        let max_entries =
+            share.min(self.remaining_budget()).min(solve.unwrap_or(u64::MAX) / PUSH_BUDGET_DIVISOR);
+        let query = EntryQuery {
+            source: &self.state.system,
+            scaling: self.state.proof.scaling()?,
+            quotient,
+            entry,
+            accuracy: self.options.accuracy,
+            max_entries,
+            relaxation: 1.0,
+            deadline: self.deadline,
+        };
+        let workspace = self.workspace.get_or_insert_default();
+        let EntryOptions { failure_probability, seed, .. } = self.options;
+        let seed = seed ^ (entry as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let found = match failure_probability > 0.0 {
+            true => bidirectional(&query, failure_probability, seed, workspace),
+            false => push(&query, workspace),
+        };
+        let found = found.ok()?;
+        self.push_budget = self.push_budget.saturating_sub(found.touched_entries);
+        self.touched_entries += found.touched_entries;
+        Some(found)
+    }
+
+    /// Solves `Aᵀ z = e_i` with the factor: `x_i + zᵀ r` is then exact up to rounding and what `z` is off
+    /// by, which is bounded where the error of `x` is.
+    fn correct(&mut self, result: &mut EntryResult) -> Option<EntryOutcome> {
+        let predicted = self.state.entry_solve_entries()?;
+        if predicted > self.remaining_budget() || !self.deadline.has_time_left() {
+            return Some(EntryOutcome::OverBudget);
+        }
+        let entry = result.entry;
+        let LiveState { system, factor_update, proof, .. } = &mut *self.state;
+        let mut z = vec![0.0; system.order()];
+        z[entry] = 1.0;
+        factor_update.as_mut()?.solve_in_place(system, &mut z)?;
+        self.touched_entries += predicted;
+        result.touched_entries += predicted;
+        let system = &*system;
+        // Without a proof the size of `x` stands for its error.
+        let quotient = self.quotient;
+        let error_bound = |row: usize| match quotient {
+            Some(quotient) => proof.row_error(quotient, row),
+            None => system.x(row).abs(),
+        };
+        let found = correct_entry(
+            system,
+            entry,
+            &z,
+            |row| adjoint_residual(system, entry, &z, row),
+            error_bound,
+        )?;
+        if found.bound < result.bound {
+            (result.value, result.bound) = (Some(found.value), found.bound);
+            result.kind = if quotient.is_some() { BoundKind::Proven } else { BoundKind::Estimated };
+            (result.failure_probability, result.method) = (0.0, EntryMethod::FactorUpdate);
+            result.reasons.push(
+                "a solve with the session's factor tells what the residual does to it".to_owned(),
+            );
+        }
+        Some(EntryOutcome::PrecisionLimit)
+    }
+}
+
+/// `(e_entry − Aᵀ z)` in one row.
+fn adjoint_residual(system: &LiveSystem, entry: usize, z: &[f64], row: usize) -> Residual {
+    let unit = if row == entry { 1.0 } else { 0.0 };
+    let terms = system.matrix().column(row).map(|(other, value)| (value, z[other as usize]));
+    Residual::from_terms(unit, terms)
+}
+
+/// What pushes have found, where it is closer. With a `confidence` it may take the place of a proof.
+fn keep_tighter(result: &mut EntryResult, found: &EntryEstimate) {
+    if found.bound >= result.bound {
+        return;
+    }
+    (result.value, result.bound, result.failure_probability) =
+        (Some(found.value), found.bound, found.failure_probability);
+    (result.kind, result.method) = match found.failure_probability > 0.0 {
+        true => (BoundKind::Probabilistic, EntryMethod::Bidirectional),
+        false => (BoundKind::Proven, EntryMethod::BackwardPush),
+    };
+    result.reasons.push(format!("{} pushes on the present residual", found.pushes));
+}
+
+impl EntrySource for &LiveSystem {
+    fn order(self) -> usize {
+        LiveSystem::order(self)
+    }
+
+    fn row_len(self, row: usize) -> usize {
+        self.matrix().row_entries(row)
+    }
+
+    fn diagonal(self, row: usize) -> Option<f64> {
+        let diagonal = self.matrix().value(row, row);
+        (diagonal != 0.0).then_some(diagonal)
+    }
+
+    fn row(self, row: usize) -> impl Iterator<Item = (u32, f64)> {
+        self.matrix().row(row)
+    }
+
+    fn rhs(self, row: usize) -> Residual {
+        let terms = self.matrix().row(row).map(|(col, value)| (value, self.x(col as usize)));
+        Residual::from_terms(LiveSystem::rhs(self)[row], terms)
+    }
+
+    fn base(self, entry: usize) -> f64 {
+        self.x(entry)
+    }
+
+    fn lengths(self) -> Vec<(&'static str, usize)> {
+        vec![]
+    }
+}

@@ -1,0 +1,122 @@
+//! The update tolerance: each update is resolved relative to its own size, however small it is next to `b`.
+//!
+//! The size of an update is the mean absolute change that it makes to the residuals of the rows it touches. Afterwards
+//! no row may have a residual above `update_tolerance` times that size. Using the mean keeps `‖r‖₁` small next to the
+//! 1-norm of the update, which is what conserves mass or energy in time stepping. If an update touches several
+//! connected components of the matrix, which may be in different units, the smallest of its parts sets the limit.
+//!
+//! Well above the rounding floor, the limit simply lowers the thresholds of all strategies. Near the floor a residual
+//! in working precision is noise, so the version needs one step of extra-precise refinement instead: by a
+//! factorization if one is in use, otherwise by a correction solve (see `anew`).
+
+use std::collections::BTreeMap;
+
+use super::LiveState;
+use crate::analysis::Analysis;
+use crate::live::factor_update::FactorUpdate;
+use crate::live::system::AppliedUpdate;
+use crate::sparse::system::Rows;
+use crate::sparse::{convergence, floating};
+
+/// The norm of a residual can be driven down to this many times its rounding error.
+const NORM_MARGIN: f64 = 8.0;
+
+/// The residual limit that the unresolved updates impose.
+#[derive(Debug)]
+pub(super) struct UpdateTolerance {
+    fraction: f64,
+    /// The connected component of each row when the system was opened. Empty if there was only one.
+    components: Vec<u32>,
+    /// The limit for every row. Infinite before the first update, and if the criterion is disabled.
+    limit: f64,
+    /// The limit from only those updates that arrived during the current run of the iterative method.
+    limit_after_run: f64,
+    /// Whether `x` is as accurate as working precision allows, so that no limit can ask for more.
+    pub is_refined: bool,
+}
+
+impl UpdateTolerance {
+    /// O(1) for a connected matrix, otherwise O(nnz).
+    pub fn new(fraction: f64, analysis: &Analysis, rows: Rows) -> Self {
+        let has_components = fraction > 0.0 && analysis.components.count > 1;
+        Self {
+            fraction,
+            components: if has_components { floating::component_roots(rows) } else { vec![] },
+            limit: f64::INFINITY,
+            limit_after_run: f64::INFINITY,
+            is_refined: false,
+        }
+    }
+
+    /// The size of an update that changes the residuals of these rows by these amounts. `None` if there are none.
+    fn size(&self, changes: impl Iterator<Item = (usize, f64)>) -> Option<f64> {
+        let mut sums: BTreeMap<Option<u32>, (f64, f64)> = BTreeMap::new();
+        for (row, change) in changes.filter(|(_, change)| *change != 0.0) {
+            let (sum, count) = sums.entry(self.components.get(row).copied()).or_default();
+            (*sum, *count) = (*sum + change.abs(), *count + 1.0);
+        }
+        sums.values().map(|(sum, count)| sum / count).reduce(f64::min)
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        size_of_val(self.components.as_slice()) as u64
+    }
+
+    pub fn limit(&self) -> f64 {
+        self.limit
+    }
+
+    /// Forgets the updates that a run has resolved. Otherwise the limit would only ever fall in a continuous stream.
+    pub fn on_run_settled(&mut self) {
+        if self.limit_after_run.is_finite() {
+            self.limit = self.limit_after_run;
+        }
+    }
+}
+
+impl LiveState {
+    /// Records the size of an update. `was_settled` tells whether all earlier updates are resolved. O(edits).
+    pub(super) fn record_update(&mut self, applied: &AppliedUpdate, was_settled: bool) {
+        let rhs_changes = applied.rhs.iter().map(|it| (it.row, it.new - it.old));
+        let matrix_changes =
+            applied.entries.iter().map(|it| (it.row, (it.new - it.old) * self.system.x(it.col)));
+        let Some(size) = self.update_tolerance.size(rhs_changes.chain(matrix_changes)) else {
+            return;
+        };
+        let tolerance = &mut self.update_tolerance;
+        tolerance.is_refined = false;
+        if tolerance.fraction == 0.0 {
+            return;
+        }
+        let limit = tolerance.fraction * size;
+        tolerance.limit = if was_settled { limit } else { tolerance.limit.min(limit) };
+        tolerance.limit_after_run = match self.warm.has_run_without_changes() {
+            true => limit,
+            false => tolerance.limit_after_run.min(limit),
+        };
+    }
+
+    /// The lowest limit that the strategies can reach in working precision. O(1).
+    pub(super) fn attainable_limit(&self) -> f64 {
+        (convergence::ROUNDING_MARGIN + NORM_MARGIN * (self.system.order() as f64).sqrt())
+            * self.rounding_error()
+    }
+
+    /// Whether the update limit is too close to the rounding floor to serve as a threshold.
+    pub(super) fn is_near_floor(&self) -> bool {
+        self.update_tolerance.limit < 2.0 * self.attainable_limit()
+    }
+
+    /// Whether only a refined `x` can settle the current version. That also holds if the method is `direct`, whose
+    /// results are backward stable, and after a solve from scratch, which does not know the update limit.
+    pub(super) fn needs_refinement(&self) -> bool {
+        self.update_tolerance.limit.is_finite()
+            && !self.update_tolerance.is_refined
+            && (self.is_near_floor() || self.warm.is_direct() || self.has_cold_result())
+    }
+
+    /// Whether one of the strategies has a factorization to refine with.
+    pub(super) fn has_factorization(&self) -> bool {
+        self.warm.is_direct() || self.factor_update.as_ref().is_some_and(FactorUpdate::is_ready)
+    }
+}

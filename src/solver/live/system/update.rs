@@ -1,0 +1,152 @@
+//! A delta at work: checked as a whole, then worked into `A`, `b` and `r`.
+
+use super::{AppliedUpdate, EntryChange, INVERSE_SLACK, LiveSystem, MAX_OVERLAY_SCAN, RhsChange};
+use crate::live::system::matrix::Slot;
+use crate::types::update::{
+    EditError, EntryIndex, PlannedEdit, RhsIndex, Update, UpdateError, UpdateField, plan_edits,
+    push_error,
+};
+
+/// What changes have put through a residual may be so many times what stays of the row; beyond that it is
+/// measured afresh: the digits that were lost are those of the largest part.
+const MAX_CANCELLATION: f64 = 64.0;
+
+impl LiveSystem {
+    /// Makes all of a delta's changes or none; `r` follows. O(1) for each edit, beside finding its place
+    /// (O(log) of the entries of row and column) and, unless the edits come sorted, their order.
+    ///
+    /// A merge of the overlay happens here when it pays, O(nnz) once for every nnz / 16 new entries.
+    ///
+    /// # Errors
+    /// What is wrong with the edits, at most [`MAX_ERRORS`](crate::live::MAX_ERRORS) of them; nothing has
+    /// changed then.
+    pub fn apply(&mut self, update: &Update) -> Result<AppliedUpdate, Vec<UpdateError>> {
+        let mut errors = vec![];
+        let rhs = self.plan_rhs(update, &mut errors);
+        let entries = self.plan_entries(update, &mut errors);
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        let applied = AppliedUpdate {
+            rhs: rhs.into_iter().map(|planned| self.set_rhs(planned)).collect(),
+            entries: entries.into_iter().map(|planned| self.set_entry(planned)).collect(),
+        };
+        if self.matrix.should_merge() {
+            self.merge();
+        }
+        Ok(applied)
+    }
+
+    fn plan_rhs(
+        &self,
+        update: &Update,
+        errors: &mut Vec<UpdateError>,
+    ) -> Vec<PlannedEdit<RhsIndex, ()>> {
+        let order = self.order();
+        let check = |position: RhsIndex| check_row(position.row, order);
+        plan_edits(
+            UpdateField::Rhs,
+            update.rhs(),
+            check,
+            |position| ((), self.rhs[position.row]),
+            errors,
+        )
+    }
+
+    fn plan_entries(
+        &self,
+        update: &Update,
+        errors: &mut Vec<UpdateError>,
+    ) -> Vec<PlannedEdit<EntryIndex, Slot>> {
+        let order = self.order();
+        let check = |position: EntryIndex| {
+            check_row(position.row, order)?;
+            match position.col < order {
+                true => Ok(()),
+                false => Err(EditError::ColOutOfRange { col: position.col, order }),
+            }
+        };
+        let find = |position: EntryIndex| self.matrix.locate(position.row, position.col);
+        let mut planned = plan_edits(UpdateField::Entries, update.entries(), check, find, errors);
+        // A zero where nothing is stored is there already.
+        planned.retain(|planned| planned.slot != Slot::Absent || planned.value != 0.0);
+        let capacity = self.matrix.max_entries() - self.matrix.nonzeros();
+        let mut new = planned.iter().filter(|planned| planned.slot == Slot::Absent);
+        if let Some(first_excess) = new.nth(capacity) {
+            let position = first_excess.position;
+            let index = update.entries().iter().position(|edit| edit.position == position);
+            let index = index.expect("what is planned was asked for");
+            let error = EditError::TooManyEntries { max_entries: self.matrix.max_entries() };
+            push_error(errors, UpdateError { field: UpdateField::Entries, index, error });
+        }
+        planned
+    }
+
+    fn set_rhs(&mut self, planned: PlannedEdit<RhsIndex, ()>) -> RhsChange {
+        let (row, old, new) = (planned.position.row, planned.current, planned.value);
+        self.rhs[row] = new;
+        self.rhs_max_bound = self.rhs_max_bound.max(new.abs());
+        self.nodes[row].digest.update_rhs(old, new);
+        self.update_residual(row, new - old, new.abs());
+        RhsChange { row, old, new }
+    }
+
+    fn set_entry(&mut self, planned: PlannedEdit<EntryIndex, Slot>) -> EntryChange {
+        let (EntryIndex { row, col }, old, new) =
+            (planned.position, planned.current, planned.value);
+        let is_new = planned.slot == Slot::Absent;
+        self.matrix.set(row, col, planned.slot, new);
+        self.sliced.row_changed(row);
+        self.nodes[row].digest.update_entry(col, old, new);
+        if is_new {
+            self.nodes[col].mark_overlaid();
+            raise_max_len(
+                &mut self.max_row_entries,
+                self.matrix.row_len_up_to(row, MAX_OVERLAY_SCAN),
+            );
+            let column_len = self.matrix.column_len_up_to(col, MAX_OVERLAY_SCAN);
+            raise_max_len(&mut self.max_column_entries, column_len);
+        }
+        if row == col {
+            self.nodes[row].set_diagonal(new);
+            self.growth = self.growth.max(self.column_growth(col));
+        } else {
+            let growth = (new * self.nodes[col].inverse_diagonal()).abs() * INVERSE_SLACK;
+            self.growth = self.growth.max(growth);
+        }
+        let x = self.nodes[col].x;
+        self.update_residual(row, (old - new) * x, (new * x).abs());
+        EntryChange { row, col, old, new, is_new }
+    }
+
+    /// `r[row] += change`, or a fresh residual where that would lose digits: `size` is what the change
+    /// leaves in `b` or in `A x`.
+    fn update_residual(&mut self, row: usize, change: f64, size: f64) {
+        let node = &mut self.nodes[row];
+        let magnitude = node.r.abs() + change.abs();
+        node.r += change;
+        self.resume_point = None;
+        let result_size = node.r.abs() + size;
+        // What is not finite is for the measurement to say.
+        let is_safe = self.record_peak(row, magnitude) <= MAX_CANCELLATION * result_size;
+        if is_safe {
+            self.peak_magnitude = self.peak_magnitude.max(magnitude);
+            self.drift += 4.0 * f64::EPSILON * magnitude;
+        } else {
+            self.recompute_row(row);
+        }
+        self.update_active(row);
+    }
+}
+
+/// Raises `most` to a length, by one where the length was not counted to its end.
+fn raise_max_len(max: &mut usize, length: Option<usize>) {
+    *max = length.map_or(*max + 1, |length| length.max(*max));
+}
+
+fn check_row(row: usize, order: usize) -> Result<(), EditError> {
+    match row < order {
+        true => Ok(()),
+        false => Err(EditError::RowOutOfRange { row, order }),
+    }
+}

@@ -1,0 +1,168 @@
+//! Everything that can be wrong with the arrays of a matrix, found before anything is made of them.
+
+use crate::sparse::system::{MatrixArrays, SystemError, SystemField};
+
+/// A matrix of `m` rows and fewer than `m - MAX_EMPTY_ROWS` entries is not built: nothing but
+/// the claim bounds its size.
+pub const MAX_EMPTY_ROWS: usize = 1_000_000;
+
+/// All that is wrong with the arrays of a system's matrix; empty means that they can be converted.
+/// O(nnz) time, no allocation that depends on the input.
+pub fn matrix_errors(rows: usize, cols: usize, arrays: &MatrixArrays) -> Vec<SystemError> {
+    use SystemField as M;
+    let mut errors = shape_errors(rows, cols);
+    match arrays {
+        MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
+            let shape = CompressedShape { major_dim: rows, minor_dim: cols, major_name: "row" };
+            shape.check(M::RowPointers, row_pointers, M::ColIndices, col_indices, &mut errors);
+            check_lengths(M::ColIndices, col_indices.len(), values.len(), &mut errors);
+            check_values(M::Values, values, &mut errors);
+        }
+        MatrixArrays::CompressedColumns { col_pointers, row_indices, values } => {
+            let shape = CompressedShape { major_dim: cols, minor_dim: rows, major_name: "column" };
+            shape.check(M::ColPointers, col_pointers, M::RowIndices, row_indices, &mut errors);
+            check_lengths(M::RowIndices, row_indices.len(), values.len(), &mut errors);
+            check_values(M::Values, values, &mut errors);
+        }
+        MatrixArrays::Coordinates { row_indices, col_indices, values } => {
+            check_range(M::RowIndices, row_indices, rows, &mut errors);
+            check_lengths(M::RowIndices, row_indices.len(), values.len(), &mut errors);
+            check_range(M::ColIndices, col_indices, cols, &mut errors);
+            check_lengths(M::ColIndices, col_indices.len(), values.len(), &mut errors);
+            check_values(M::Values, values, &mut errors);
+            if errors.is_empty() && rows > values.len() + MAX_EMPTY_ROWS {
+                errors.push(SystemError::new(
+                    M::Rows,
+                    format!("at most {} rows", values.len() + MAX_EMPTY_ROWS),
+                    format!("{rows} rows with {} entries", values.len()),
+                ));
+            }
+        }
+        MatrixArrays::Dense { values } => {
+            match rows.checked_mul(cols) {
+                Some(expected) if expected == values.len() => {}
+                expected => errors.push(SystemError::new(
+                    M::Values,
+                    match expected {
+                        Some(count) => format!("{rows} by {cols} = {count} values"),
+                        None => format!("{rows} by {cols} values, which no machine can hold"),
+                    },
+                    format!("{} values", values.len()),
+                )),
+            }
+            check_values(M::Values, values, &mut errors);
+        }
+    }
+    errors
+}
+
+/// What is wrong with the numbers of rows and columns alone.
+pub(crate) fn shape_errors(rows: usize, cols: usize) -> Vec<SystemError> {
+    let mut errors = vec![];
+    for (field, count, noun) in
+        [(SystemField::Rows, rows, "rows"), (SystemField::Cols, cols, "columns")]
+    {
+        if count == 0 {
+            errors.push(SystemError::new(field, format!("at least 1 of {noun}"), "0".to_owned()));
+        } else if count > u32::MAX as usize {
+            let expected = format!("at most {} {noun}", u32::MAX);
+            errors.push(SystemError::new(field, expected, count.to_string()));
+        }
+    }
+    if rows != cols {
+        let expected = format!("as many columns as rows, {rows}");
+        errors.push(SystemError::new(SystemField::Cols, expected, cols.to_string()));
+    }
+    errors
+}
+
+/// The shape against which a compressed form is checked: `lines` rows (or columns), each with indices
+/// below `across`.
+struct CompressedShape {
+    major_dim: usize,
+    minor_dim: usize,
+    major_name: &'static str,
+}
+
+impl CompressedShape {
+    fn check(
+        &self,
+        pointer_field: SystemField,
+        pointers: &[u32],
+        index_field: SystemField,
+        indices: &[u32],
+        errors: &mut Vec<SystemError>,
+    ) {
+        self.check_pointers(pointer_field, pointers, indices.len(), errors);
+        check_range(index_field, indices, self.minor_dim, errors);
+    }
+
+    fn check_pointers(
+        &self,
+        field: SystemField,
+        pointers: &[u32],
+        entries: usize,
+        errors: &mut Vec<SystemError>,
+    ) {
+        if pointers.len() != self.major_dim.saturating_add(1) {
+            errors.push(SystemError::new(
+                field,
+                format!(
+                    "{} pointers, one more than {}s",
+                    self.major_dim.saturating_add(1),
+                    self.major_name
+                ),
+                format!("{} pointers", pointers.len()),
+            ));
+        }
+        if let Some(&first) = pointers.first()
+            && first != 0
+        {
+            errors.push(SystemError::at(field, 0, "0".to_owned(), first.to_string()));
+        }
+        if let Some(position) = pointers.windows(2).position(|pair| pair[0] > pair[1]) {
+            errors.push(SystemError::at(
+                field,
+                position + 1,
+                format!("at least {}, the pointer before", pointers[position]),
+                pointers[position + 1].to_string(),
+            ));
+        }
+        if let Some(&last) = pointers.last()
+            && last as usize != entries
+        {
+            errors.push(SystemError::at(
+                field,
+                pointers.len() - 1,
+                format!("{entries}, the number of entries"),
+                last.to_string(),
+            ));
+        }
+    }
+}
+
+fn check_lengths(field: SystemField, indices: usize, values: usize, errors: &mut Vec<SystemError>) {
+    if indices != values {
+        let expected = format!("{values} indices, one for each value");
+        errors.push(SystemError::new(field, expected, format!("{indices} indices")));
+    }
+}
+
+fn check_range(field: SystemField, indices: &[u32], bound: usize, errors: &mut Vec<SystemError>) {
+    if let Some(position) = indices.iter().position(|&index| index as usize >= bound) {
+        let expected = format!("an index below {bound}");
+        errors.push(SystemError::at(field, position, expected, indices[position].to_string()));
+    }
+}
+
+/// Finite, and not more of them than 32-bit pointers can count.
+pub(crate) fn check_values(field: SystemField, values: &[f64], errors: &mut Vec<SystemError>) {
+    if values.len() > u32::MAX as usize {
+        let expected = format!("at most {} values", u32::MAX);
+        errors.push(SystemError::new(field, expected, format!("{} values", values.len())));
+    }
+    if let Some(position) = values.iter().position(|value| !value.is_finite()) {
+        let expected = "a finite number".to_owned();
+        errors.push(SystemError::at(field, position, expected, values[position].to_string()));
+    }
+}

@@ -1,0 +1,389 @@
+//! Multigrid as a preconditioner of a solve: the right answer or a typed reason, from every method that
+//! takes it, on matrices it is made for and on those it is not.
+
+use MethodName::{Bicgstab, Cg, Gmres, Hybrid};
+use proptest::prelude::*;
+
+use crate::advanced::analysis::Analysis;
+use crate::advanced::{LinearSystem, MethodError, Outcome, StopReason};
+use crate::cold::ColdSolve;
+use crate::tests::support::{
+    Dense, SolveResult, dense_solution, residual_norm, solve, system_from_dense,
+};
+use crate::types::outcome::Step;
+use crate::{CancelToken, MethodName, Options, PreconditionerName, gallery};
+
+fn amg_options(method: MethodName) -> Options {
+    Options { method, preconditioner: Some(PreconditionerName::Amg), ..Default::default() }
+}
+
+/// The residual norm that rounding alone can cause: `(k + 2) ε ‖|A| |x|‖₂` for rows of at most `k` entries.
+fn rounding_floor(system: &LinearSystem, x: &[f64]) -> f64 {
+    let (mut squares, mut longest) = (0.0, 0);
+    for row in 0..system.order() {
+        let (cols, values) = system.rows().row(row);
+        let products = cols.iter().zip(values).map(|(col, a)| (a * x[*col as usize]).abs());
+        squares += products.sum::<f64>().powi(2);
+        longest = longest.max(cols.len());
+    }
+    (longest + 2) as f64 * f64::EPSILON * squares.sqrt()
+}
+
+/// Solves, and holds the engine to what it claims: residual, finiteness and a message.
+fn checked_solve(system: &LinearSystem, options: Options) -> Result<SolveResult, MethodError> {
+    let result = solve(system.clone(), None, options.clone())?;
+    assert!(result.x.iter().all(|x| x.is_finite()));
+    let rhs_norm = system.rhs().iter().map(|b| b * b).sum::<f64>().sqrt();
+    let measured = residual_norm(system, &result.x);
+    match &result.outcome {
+        Outcome::Converged { .. } => {
+            let allowed = options.tolerance * rhs_norm * (1.0 + 1e-6);
+            assert!(measured <= allowed + rounding_floor(system, &result.x), "{measured:e}");
+        }
+        Outcome::Stopped(reason) => assert!(!reason.to_string().is_empty()),
+    }
+    Ok(result)
+}
+
+fn outcome_code(result: &SolveResult) -> &'static str {
+    match &result.outcome {
+        Outcome::Converged { .. } => "converged",
+        Outcome::Stopped(reason) => reason.code(),
+    }
+}
+
+fn noise(n: usize) -> Vec<f64> {
+    (0..n).map(|i| ((i * 7_919 + 13) % 1_009) as f64 / 504.5 - 1.0).collect()
+}
+
+#[test]
+fn iteration_count_stays_low_at_any_size() {
+    for side in [40, 120, 240] {
+        let (plain, convection) =
+            (gallery::poisson_2d(side, 1).unwrap(), gallery::convection_diffusion(side, 50.0, 1));
+        let convection = convection.unwrap();
+        let cases = [(&plain, Cg, 14), (&plain, Bicgstab, 9), (&plain, Gmres, 16)];
+        for (system, method, max_iterations) in
+            cases.into_iter().chain([(&convection, Bicgstab, 11), (&convection, Gmres, 20)])
+        {
+            let result = checked_solve(system, amg_options(method)).unwrap();
+            let found = (outcome_code(&result), result.iterations);
+            assert_eq!(found.0, "converged", "{method}, {side}");
+            assert!(found.1 <= max_iterations, "{method}, {side}: {} iterations", found.1);
+        }
+    }
+}
+
+#[test]
+fn gmres_converges_with_short_restart() {
+    let system = gallery::convection_diffusion(60, 50.0, 1).unwrap();
+    let result = checked_solve(&system, Options { restart: 3, ..amg_options(Gmres) }).unwrap();
+    assert_eq!(outcome_code(&result), "converged");
+    assert!(result.iterations <= 40, "{}", result.iterations);
+}
+
+#[test]
+fn tight_tolerance_is_met_despite_f32_cycle() {
+    let system = gallery::poisson_2d(60, 1).unwrap();
+    for method in [Cg, Bicgstab, Gmres] {
+        let options = Options { tolerance: 1e-12, ..amg_options(method) };
+        let result = checked_solve(&system, options).unwrap();
+        assert_eq!(outcome_code(&result), "converged", "{method}");
+        assert!(result.iterations <= 40, "{method}: {}", result.iterations);
+    }
+}
+
+#[test]
+fn setup_and_vectors_count_against_memory_budget() {
+    let system = gallery::poisson_2d(100, 1).unwrap();
+    for method in [Cg, Bicgstab, Gmres] {
+        let tight = Options { max_memory_bytes: 1_000_000, ..amg_options(method) };
+        let result = checked_solve(&system, tight).unwrap();
+        let Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes }) =
+            result.outcome
+        else {
+            panic!("{method}: {:?}", result.outcome)
+        };
+        assert!(limit_bytes == 1_000_000 && needed_bytes > limit_bytes);
+    }
+    // What is held stays within what was allowed, and a shorter basis makes room.
+    let limit = 12_000_000;
+    let options = Options { max_memory_bytes: limit, restart: 300, ..amg_options(Gmres) };
+    let mut cold = ColdSolve::new(system.clone(), Analysis::new(&system), None, options).unwrap();
+    let before = cold.memory_bytes();
+    let predicted = cold.next_step_bytes();
+    assert!(predicted > 0 && predicted <= limit);
+    let Step::Prepared(preparation) = cold.step() else { panic!("the set-up comes first") };
+    assert!(preparation.description.contains("restart shortened"), "{}", preparation.description);
+    assert!(cold.memory_bytes() - before <= limit);
+    assert_eq!(cold.next_step_bytes(), 0);
+}
+
+#[test]
+fn cancelled_setup_can_be_restarted() {
+    let system = gallery::poisson_2d(100, 1).unwrap();
+    let mut cold =
+        ColdSolve::new(system.clone(), Analysis::new(&system), None, amg_options(Cg)).unwrap();
+    let token = CancelToken::new();
+    token.cancel();
+    cold.set_cancel_token(token.clone());
+    let Step::Prepared(preparation) = cold.step() else { panic!("it reports a set-up") };
+    assert!(preparation.description.contains("left off"), "{}", preparation.description);
+    assert!(cold.outcome().is_none());
+    token.reset();
+    let Step::Prepared(preparation) = cold.step() else { panic!("it begins anew") };
+    assert!(preparation.description.contains("levels"), "{}", preparation.description);
+}
+
+#[test]
+fn unsuitable_matrix_gives_typed_error_and_hybrid_falls_back() {
+    // A shifted grid has negative eigenvalues; a chain with positive entries no slow constants.
+    let shifted = shifted_grid(30, 0.04);
+    let positive = system_from_dense(&tridiagonal(400, 2.5, 1.0), noise(400));
+    for (system, cg_code, other_code) in [
+        (&shifted, "indefinite", "unsuitable_preconditioner"),
+        (&positive, "unsuitable_preconditioner", "unsuitable_preconditioner"),
+    ] {
+        assert_eq!(outcome_code(&checked_solve(system, amg_options(Cg)).unwrap()), cg_code);
+        for method in [Bicgstab, Gmres] {
+            assert_eq!(
+                outcome_code(&checked_solve(system, amg_options(method)).unwrap()),
+                other_code,
+                "{method}"
+            );
+        }
+        let result = checked_solve(system, amg_options(Hybrid)).unwrap();
+        assert_eq!(outcome_code(&result), "converged");
+        assert!(result.steps.iter().any(|step| matches!(step, Step::Switched(_))));
+    }
+    let mut zero_diagonal = tridiagonal(400, 2.5, -1.0);
+    zero_diagonal[77][77] = 0.0;
+    let zero_diagonal = system_from_dense(&zero_diagonal, noise(400));
+    for method in [Bicgstab, Gmres] {
+        let error = checked_solve(&zero_diagonal, amg_options(method)).unwrap_err();
+        assert!(matches!(error, MethodError::ZeroDiagonal { row: 77, .. }), "{error}");
+    }
+    assert_eq!(
+        outcome_code(&checked_solve(&zero_diagonal, amg_options(Hybrid)).unwrap()),
+        "converged"
+    );
+}
+
+fn tridiagonal(n: usize, diagonal: f64, off_diagonal: f64) -> Dense {
+    let entry = |i: usize, j: usize| match i.abs_diff(j) {
+        0 => diagonal,
+        1 => off_diagonal,
+        _ => 0.0,
+    };
+    (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect()
+}
+
+/// The five-point matrix less `shift` on its diagonal.
+fn shifted_grid(side: usize, shift: f64) -> LinearSystem {
+    let n = side * side;
+    let are_neighbors =
+        |i: usize, j: usize| i.abs_diff(j) == side || (i / side == j / side && i.abs_diff(j) == 1);
+    let entry = |i: usize, j: usize| match () {
+        () if i == j => 4.0 - shift,
+        () if are_neighbors(i, j) => -1.0,
+        () => 0.0,
+    };
+    let dense: Dense = (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect();
+    system_from_dense(&dense, noise(n))
+}
+
+#[test]
+fn hybrid_selects_amg_for_3d_poisson() {
+    let system = gallery::poisson_3d(40, 1).unwrap();
+    let cold = ColdSolve::new(system.clone(), Analysis::new(&system), None, Options::default());
+    let cold = cold.unwrap();
+    let selection = cold.selection();
+    assert_eq!((selection.method, selection.preconditioner), (Cg, PreconditionerName::Amg));
+    assert!(selection.reasons[0].contains("multigrid"), "{:?}", selection.reasons);
+    let result = checked_solve(&system, Options::default()).unwrap();
+    assert_eq!(outcome_code(&result), "converged");
+    assert!(result.iterations <= 14);
+}
+
+#[test]
+fn hybrid_avoids_amg_on_expander_graph() {
+    // An expander, hardly grounded: weakly dominant, wide, and nearly full when coarsened.
+    let n = 20_000_usize;
+    let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
+    let mut push = |row: usize, col: usize, value: f64| {
+        rows.push(row as u32);
+        cols.push(col as u32);
+        values.push(value);
+    };
+    let mut state = 1_u64;
+    for node in 0..n {
+        push(node, node, 1e-3);
+        for _ in 0..4 {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
+            let other = (state >> 33) as usize % n;
+            if other == node {
+                continue;
+            }
+            for (near, far) in [(node, other), (other, node)] {
+                push(near, near, 1.0);
+                push(near, far, -1.0);
+            }
+        }
+    }
+    let arrays =
+        crate::advanced::MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values };
+    let system = LinearSystem::assemble(n, n, arrays, noise(n)).unwrap();
+    let result = checked_solve(&system, Options::default()).unwrap();
+    assert_eq!(outcome_code(&result), "converged");
+    assert!(!result.steps.iter().any(|step| matches!(step, Step::Switched(_))));
+    let setups = result.steps.iter().filter(|step| matches!(step, Step::Prepared(_))).count();
+    assert_eq!(setups, 1);
+}
+
+#[test]
+fn result_is_bit_identical_for_any_thread_count() {
+    let run = |threads: usize| {
+        let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
+        pool.install(|| {
+            let cube = gallery::poisson_3d(30, 3).unwrap();
+            let convection = gallery::convection_diffusion(150, 30.0, 3).unwrap();
+            [(&cube, Cg), (&convection, Bicgstab), (&convection, Gmres)].map(|(system, method)| {
+                let x = checked_solve(system, amg_options(method)).unwrap().x;
+                x.into_iter().map(f64::to_bits).collect::<Vec<_>>()
+            })
+        })
+    };
+    let serial = run(1);
+    assert!(serial == run(2) && serial == run(5));
+}
+
+/// What is drawn: a graph, what its edges weigh, and what becomes of its diagonal.
+#[derive(Debug, Clone, Copy)]
+enum MatrixKind {
+    /// Weights over three decades, leaks here and there.
+    MMatrix,
+    /// Conductivities of 1 and up to 10⁷ times as much, by block.
+    Jumps,
+    /// Other weights there than back: a wind.
+    Convection,
+    /// No leak: singular, with constants as its kernel.
+    Neumann,
+    /// A shift makes it indefinite.
+    Indefinite,
+    /// Everything hangs on a few nodes as well.
+    Hubs,
+}
+
+fn max_abs(dense: &Dense) -> f64 {
+    dense.iter().flatten().fold(0.0, |max_abs, entry| entry.abs().max(max_abs))
+}
+
+/// The matrix and whether its solution is one that f64 can find.
+fn random_matrix() -> impl Strategy<Value = (MatrixKind, Dense)> {
+    use MatrixKind::{Convection, Hubs, Indefinite, Jumps, MMatrix, Neumann};
+    let kind =
+        proptest::sample::select(vec![MMatrix, Jumps, Convection, Neumann, Indefinite, Hubs]);
+    (kind, 2..22_usize, proptest::collection::vec(-1.5..1.5f64, 64), 0..8_u32).prop_map(
+        |(kind, side, samples, decades)| {
+            let n = side * side;
+            let mut dense = vec![vec![0.0; n]; n];
+            let mut index = 0;
+            let mut sample = || {
+                index += 1;
+                samples[index % samples.len()]
+            };
+            let add_edge =
+                |dense: &mut Dense, one: usize, other: usize, forward: f64, backward: f64| {
+                    dense[one][other] -= forward;
+                    dense[one][one] += forward;
+                    dense[other][one] -= backward;
+                    dense[other][other] += backward;
+                };
+            let block = |node: usize| (node % side / 4 + node / side / 4) % 2;
+            for node in 0..n {
+                let right = (node % side + 1 < side).then_some(node + 1);
+                let down = (node + side < n).then_some(node + side);
+                for other in right.into_iter().chain(down) {
+                    let (forward, backward) = match kind {
+                        MMatrix | Neumann | Indefinite | Hubs => {
+                            let weight = 10_f64.powf(sample());
+                            (weight, weight)
+                        }
+                        Jumps => {
+                            let jump = 10_f64.powi(decades as i32);
+                            let weight =
+                                if block(node) == 1 && block(other) == 1 { jump } else { 1.0 };
+                            (weight, weight)
+                        }
+                        Convection => (10_f64.powf(sample()), 10_f64.powf(sample())),
+                    };
+                    add_edge(&mut dense, node, other, forward, backward);
+                }
+                if let Hubs = kind {
+                    add_edge(&mut dense, node, node % 3, 0.1, 0.1);
+                }
+            }
+            for node in (0..n).step_by(7) {
+                dense[node][node] += match kind {
+                    MMatrix | Jumps | Convection | Hubs => 1.0,
+                    Neumann => 0.0,
+                    Indefinite => -1.0,
+                };
+            }
+            (kind, dense)
+        },
+    )
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
+
+    #[test]
+    fn random_systems_are_solved_or_give_typed_errors((kind, dense) in random_matrix()) {
+        let n = dense.len();
+        let system = system_from_dense(&dense, noise(n));
+        for method in [Cg, Bicgstab, Gmres, Hybrid] {
+            let options = Options { tolerance: 1e-9, max_iterations: 400, ..amg_options(method) };
+            let result = match checked_solve(&system, options) {
+                Ok(result) => result,
+                Err(error) => {
+                    let not_symmetric = matches!(error, MethodError::NotSymmetric { .. });
+                    let not_positive = matches!(
+                        error,
+                        MethodError::NotPositiveDefinite { .. } | MethodError::ZeroDiagonal { .. }
+                    );
+                    let expected = (matches!(kind, MatrixKind::Convection) && not_symmetric && method == Cg)
+                        || (matches!(kind, MatrixKind::Indefinite) && not_positive);
+                    prop_assert!(expected, "{kind:?}, {method}: {error}");
+                    continue;
+                }
+            };
+            match (kind, outcome_code(&result)) {
+                // What f64 leaves of a residual beside entries of 10⁷ may exceed the tolerance.
+                (MatrixKind::Jumps, "precision_limit") => continue,
+                // A hierarchy in f32 does not see what is a millionth: a method may not get there,
+                // and says so; `hybrid` takes another.
+                (MatrixKind::Jumps, found) if found != "converged" && max_abs(&dense) >= 1e6 => {
+                    prop_assert!(method != Hybrid, "{}", found);
+                    continue;
+                }
+                // Where coarsening would fill in, a method that was asked for says so.
+                (_, "unsuitable_preconditioner") if method != Hybrid => continue,
+                (MatrixKind::MMatrix | MatrixKind::Jumps | MatrixKind::Convection | MatrixKind::Hubs, found) => {
+                    prop_assert_eq!(found, "converged", "{:?}, {}", kind, method);
+                }
+                // The residual was measured by `judged` where convergence is claimed; a singular system
+                // has none or many solutions.
+                (MatrixKind::Neumann | MatrixKind::Indefinite, _) => continue,
+            }
+            let expected = dense_solution(&dense, system.rhs()).unwrap();
+            let scale = expected.iter().fold(0.0_f64, |scale, x| scale.max(x.abs()));
+            for (found, expected) in result.x.iter().zip(&expected) {
+                prop_assert!(
+                    (found - expected).abs() <= 1e-4 * scale,
+                    "{kind:?}, {method}: {found} is not {expected}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Bounds that are estimated, where nothing is proven: how often they are below the true error.
+
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::SeedableRng;
+
+use super::live_entries::live_by;
+use super::power_grid;
+use crate::advanced::random::{uniform, uniform_index, uniform_signed};
+use crate::advanced::{LinearSystem, Strategy};
+use crate::tests::support::{Dense, LiveSolver, dense_solution, solve, system_from_dense};
+use crate::{BoundKind, Change, MethodName, Options, Update, gallery};
+
+/// Indefinite, or not symmetric: with a diagonal of both signs and no dominance, but pivots to go by.
+fn random_matrix(rng: &mut ChaCha8Rng, is_symmetric: bool) -> Dense {
+    let n = 12 + uniform_index(rng, 40);
+    let mut a = vec![vec![0.0; n]; n];
+    for k in 0..2 * n {
+        let (i, j, value) = (k / 2, uniform_index(rng, n), uniform_signed(rng));
+        a[i][j] = value;
+        a[j][i] = if is_symmetric { value } else { uniform_signed(rng) };
+    }
+    for (i, row) in a.iter_mut().enumerate() {
+        let sign = if uniform(rng) < 0.3 { -1.0 } else { 1.0 };
+        row[i] = sign * (0.6 + uniform(rng));
+    }
+    a
+}
+
+/// With a factor, and an estimate that has come to its end.
+fn with_estimate(mut live: LiveSolver) -> Option<LiveSolver> {
+    live.settle();
+    for _ in 0..3 {
+        live.work(Strategy::FactorUpdate, u64::MAX);
+    }
+    let kind = (0..12).map(|_| live.error_bound().kind).last();
+    (kind == Some(BoundKind::Estimated)).then_some(live)
+}
+
+/// How many states were looked at, and how many errors were above their estimate.
+fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
+    let mut rng = ChaCha8Rng::seed_from_u64(3);
+    let (mut states, mut underestimates) = (0, 0);
+    for _ in 0..systems {
+        let mut a = random_matrix(&mut rng, is_symmetric);
+        let n = a.len();
+        let mut b: Vec<f64> = (0..n).map(|_| uniform_signed(&mut rng)).collect();
+        let system = system_from_dense(&a, b.clone());
+        let Some(mut live) = with_estimate(live_by(system, MethodName::Direct)) else { continue };
+        for _ in 0..10 {
+            // Not worked in: the error is that of one to four residuals.
+            let mut update = Update::default();
+            for _ in 0..1 + uniform_index(&mut rng, 4) {
+                let (row, added) = (uniform_index(&mut rng, n), uniform_signed(&mut rng));
+                b[row] += added;
+                update.edit_rhs(row, Change::Set(b[row]), None);
+            }
+            let (row, scale) = (uniform_index(&mut rng, n), 1.0 + 0.01 * uniform_signed(&mut rng));
+            a[row][row] *= scale;
+            update.edit_entry(row, row, Change::Set(a[row][row]), None);
+            live.apply(&update).unwrap();
+            let Some(x) = dense_solution(&a, &b) else { continue };
+            let bound = live.error_bound();
+            if bound.kind == BoundKind::None {
+                // The unsettled changes of A have added up to so much that it could be singular.
+                break;
+            }
+            let current = live.copy_x();
+            let error = x.iter().zip(&current).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
+            states += 1;
+            underestimates += u32::from(error > bound.absolute);
+        }
+    }
+    (states, underestimates)
+}
+
+#[test]
+fn estimate_is_rarely_below_true_error() {
+    for is_symmetric in [true, false] {
+        let (states, underestimates) = count_underestimates(is_symmetric, 1_000);
+        println!("symmetric {is_symmetric}: {underestimates} of {states} below the true error");
+        assert!(states > 5_000, "{states}");
+        // 1 in 500 would be too many.
+        assert!(500 * underestimates <= states, "{underestimates} of {states}");
+    }
+}
+
+#[test]
+fn indefinite_grid_gets_useful_estimate() {
+    let live = live_by(power_grid("case9241pegase"), MethodName::Hybrid);
+    let mut live = with_estimate(live).expect("a factor");
+    let before = live.copy_x();
+    let mut update = Update::default();
+    update.edit_rhs(100, Change::Add(1e-3), None);
+    live.apply(&update).unwrap();
+    let bound = live.error_bound();
+    assert_eq!(bound.kind, BoundKind::Estimated);
+    live.settle();
+    let settled = live.copy_x();
+    let error = before.iter().zip(&settled).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
+    assert!(error <= bound.absolute, "{error:e} {bound:?}");
+    assert!(bound.absolute < 1e6 * error, "{error:e} {bound:?}");
+}
+
+/// Poisson's matrix squared: positive definite, and no H-matrix.
+fn biharmonic(side: usize) -> LinearSystem {
+    let (matrix, rhs) = gallery::poisson_2d(side, 1).unwrap().into_parts();
+    LinearSystem::new(&matrix * &matrix, rhs).unwrap()
+}
+
+#[test]
+fn failed_scaling_search_falls_back_to_estimate_without_retry() {
+    let mut live = live_by(biharmonic(12), MethodName::Hybrid);
+    let job = live.detach_proof_search().expect("a search for a witness");
+    live.install_setup(job.run());
+    assert!(!live.wants_proof());
+    let mut live = with_estimate(live).expect("a factor");
+    let mut update = Update::default();
+    update.edit_rhs(17, Change::Add(0.5), None);
+    live.apply(&update).unwrap();
+    let bound = live.error_bound();
+    assert_eq!(bound.kind, BoundKind::Estimated);
+    let options = Options { method: MethodName::Direct, tolerance: 1e-13, ..Options::default() };
+    let x = solve(live.system().to_system(), None, options).unwrap().x;
+    let error = x.iter().zip(live.copy_x()).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
+    assert!(error > 1e-3 && error <= bound.absolute, "{error:e} {bound:?}");
+}

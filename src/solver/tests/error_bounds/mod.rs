@@ -1,0 +1,28 @@
+//! Proven bounds against the true error, and probable ones against how often they may fail.
+
+mod backward_push;
+mod entry_solver;
+mod estimated;
+pub mod exact;
+mod live_entries;
+mod random_updates;
+mod replica;
+
+use crate::bounds::{ScalingVectorError, SearchLimits, find};
+use crate::tests::support::power_grid;
+
+#[test]
+fn pegase_9241_is_not_an_h_matrix() {
+    let system = power_grid("case9241pegase");
+    let error = find(system.rows(), SearchLimits::default()).unwrap_err();
+    assert!(matches!(error, ScalingVectorError::NotHMatrix { .. }), "{error}");
+}
+
+#[test]
+fn grids_without_series_capacitors_have_scaling_vector() {
+    for name in ["ieee118", "case1354pegase"] {
+        let system = power_grid(name);
+        let scaling = find(system.rows(), SearchLimits::default()).expect(name);
+        assert!(scaling.is_valid() && scaling.w_min().1 > 0.0, "{name}");
+    }
+}

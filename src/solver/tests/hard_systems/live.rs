@@ -1,0 +1,263 @@
+//! Live systems that are changed through singular, unbalanced and badly scaled ones: after each change the session
+//! says what a new one says of the same system.
+
+use std::time::Duration;
+
+use super::{assert_solved, connect, max_abs, solve};
+use crate::advanced::{Outcome, SolverExt, StepReport};
+use crate::tests::support::{Dense, LiveSolver, TestRng, system_from_dense};
+use crate::types::timer::StepTimer;
+use crate::{Change, Options, Update};
+
+/// Works until the solver is idle, and counts the setups.
+fn setups_until_idle(live: &mut LiveSolver) -> usize {
+    let (solver, mut timer) = (&mut live.0, StepTimer::start(None));
+    solver.replan();
+    let mut setups = 0;
+    while solver.next().is_some() {
+        let step = match solver.advance(&mut timer) {
+            StepReport::Detached(job) => {
+                solver.install_setup(Ok(job.run()), Duration::ZERO, &mut timer)
+            }
+            step => step,
+        };
+        setups += usize::from(matches!(step, StepReport::Prepared { .. }));
+    }
+    setups
+}
+
+/// A grid that is switched and loaded.
+struct Grid {
+    a: Dense,
+    b: Vec<f64>,
+    lines: Vec<((usize, usize), f64)>,
+    is_open: Vec<bool>,
+    /// What holds each bus to the ground.
+    grounds: Vec<f64>,
+}
+
+impl Grid {
+    fn random(rng: &mut TestRng) -> Self {
+        let n = 3 + rng.below(6);
+        let mut lines: Vec<_> = (1..n).map(|bus| ((bus, rng.below(bus)), rng.eighths())).collect();
+        for _ in 0..rng.below(3) {
+            let ends = (rng.below(n), rng.below(n));
+            let is_new =
+                |line: &((usize, usize), f64)| line.0 != ends && line.0 != (ends.1, ends.0);
+            if ends.0 != ends.1 && lines.iter().all(is_new) {
+                lines.push((ends, rng.eighths()));
+            }
+        }
+        let mut grounds = vec![0.0; n];
+        grounds[rng.below(n)] = rng.eighths();
+        let is_open = vec![false; lines.len()];
+        let b = (0..n).map(|_| rng.integer(8) / 8.0).collect();
+        let mut grid = Self { a: vec![], b, lines, is_open, grounds };
+        grid.a = grid.matrix();
+        grid
+    }
+
+    fn matrix(&self) -> Dense {
+        let n = self.b.len();
+        let mut a = vec![vec![0.0; n]; n];
+        for ((ends, value), _) in self.lines.iter().zip(&self.is_open).filter(|(_, open)| !**open) {
+            connect(&mut a, *ends, *value);
+        }
+        (0..n).for_each(|bus| a[bus][bus] += self.grounds[bus]);
+        a
+    }
+
+    /// Something happens; what the session is told.
+    fn random_update(&mut self, rng: &mut TestRng) -> Update {
+        let before = (self.a.clone(), self.b.clone());
+        let bus = rng.below(self.b.len());
+        match rng.below(6) {
+            0 | 1 => {
+                let line = rng.below(self.lines.len());
+                self.is_open[line] = !self.is_open[line];
+            }
+            2 => self.grounds[bus] = if self.grounds[bus] == 0.0 { rng.eighths() } else { 0.0 },
+            3 => {
+                // An angle that is held by a big number.
+                let weight = if self.grounds[bus] > 100.0 {
+                    0.0
+                } else {
+                    10_f64.powi(8 + rng.below(6) as i32)
+                };
+                self.grounds[bus] = weight;
+                self.b[bus] = weight * rng.integer(4) / 8.0;
+            }
+            4 => {
+                // What balances the whole, if it can.
+                self.b[bus] -= self.b.iter().sum::<f64>();
+            }
+            _ => self.b[bus] += rng.integer(8) / 8.0,
+        }
+        self.a = self.matrix();
+        let mut update = Update::default();
+        for row in 0..self.b.len() {
+            if self.b[row] != before.1[row] {
+                update.edit_rhs(row, Change::Set(self.b[row]), None);
+            }
+            for col in 0..self.b.len() {
+                if self.a[row][col] != before.0[row][col] {
+                    update.edit_entry(row, col, Change::Set(self.a[row][col]), None);
+                }
+            }
+        }
+        update
+    }
+}
+
+/// What the systems of a sequence were.
+#[derive(Default)]
+struct Coverage {
+    singular: usize,
+    unbalanced: usize,
+    badly_scaled: usize,
+}
+
+pub fn live_solve(a: &Dense, b: &[f64], options: Options) -> LiveSolver {
+    let mut live = LiveSolver::solved(system_from_dense(a, b.to_vec()), None, options);
+    live.settle();
+    live
+}
+
+/// Holds the session against a new solve of the same system; how that ended.
+fn compare_with_cold(live: &mut LiveSolver, a: &Dense, b: &[f64], context: &str) -> (bool, bool) {
+    let cold = solve(system_from_dense(a, b.to_vec()), Options::default());
+    let is_solved = matches!(cold.outcome, Outcome::Converged { .. });
+    assert_eq!(live.is_settled(), is_solved, "{context}, {:?}", cold.outcome);
+    let summarize = |parts: &[crate::Undetermined]| {
+        let parts = parts.iter();
+        let parts =
+            parts.map(|part| (part.freedom, part.unknowns.clone(), (part.excess * 1e6).round()));
+        parts.collect::<Vec<_>>()
+    };
+    assert_eq!(summarize(live.undetermined()), summarize(&cold.undetermined), "{context}");
+    if is_solved {
+        let bound = live.error_bound().absolute;
+        assert!(bound.is_finite() || cold.error_bound.is_infinite(), "no bound: {context}");
+        let bound = bound + cold.error_bound;
+        let x = live.copy_x();
+        assert_solved(a, b, &x, 1e-8, context);
+        let error = x.iter().zip(&cold.x).map(|(x, cold)| (x - cold).abs()).fold(0.0, f64::max);
+        assert!(error <= bound, "{error:e} above {bound:e}: {context}");
+        assert!(error <= 1e-5 * max_abs(&cold.x).max(1e-3), "off by {error:e}: {context}");
+    }
+    (is_solved, cold.undetermined.is_empty())
+}
+
+/// Small matrices of whole numbers, which are singular now and then: an equation twice, a source without a load.
+#[test]
+fn new_singularity_is_detected_even_if_x_still_solves() {
+    let mut singular = 0;
+    for seed in 0..400 {
+        let mut rng = TestRng::seeded(20_000 + seed);
+        let n = 2 + rng.below(5);
+        let mut a: Dense = (0..n).map(|_| (0..n).map(|_| rng.integer(2)).collect()).collect();
+        let mut b: Vec<f64> = (0..n).map(|_| rng.integer(3)).collect();
+        let mut live = live_solve(&a, &b, Options::default());
+        for round in 0..6 {
+            let mut update = Update::default();
+            let (row, other) = (rng.below(n), rng.below(n));
+            match rng.below(3) {
+                0 => {
+                    b[row] = rng.integer(3);
+                    update.edit_rhs(row, Change::Set(b[row]), None);
+                }
+                1 => {
+                    a[row][other] = rng.integer(2);
+                    update.edit_entry(row, other, Change::Set(a[row][other]), None);
+                }
+                _ => {
+                    a[row] = a[other].clone();
+                    b[row] = b[other];
+                    update.edit_rhs(row, Change::Set(b[row]), None);
+                    for (col, value) in a[row].iter().enumerate() {
+                        update.edit_entry(row, col, Change::Set(*value), None);
+                    }
+                }
+            }
+            live.apply(&update).unwrap();
+            live.settle();
+            let context = format!("seed {seed}, turn {round}, A = {a:?}, b = {b:?}");
+            singular += usize::from(!compare_with_cold(&mut live, &a, &b, &context).1);
+        }
+    }
+    assert!(singular > 400, "{singular} of 2,400");
+}
+
+/// The tolerance is beyond double precision beside such switches, and `x` is right: a new solve says so.
+#[test]
+fn live_solve_settles_at_rounding_floor_like_cold_solve() {
+    let mut a: Dense = vec![vec![0.0; 4]; 4];
+    for (line, value) in [((0, 1), 2_f64.powi(40)), ((1, 2), 1e12), ((1, 3), 999_999_999_999.0)] {
+        connect(&mut a, line, value);
+    }
+    connect(&mut a, (0, 2), 8_000.0);
+    connect(&mut a, (2, 3), 1.0);
+    a[0][0] += 1.0;
+    let mut b = vec![-5.0, -3.0, 5.0, 4.0];
+    let mut live = live_solve(&a, &b, Options::default());
+    compare_with_cold(&mut live, &a, &b, "as it was opened");
+    b[2] += 0.5;
+    let mut update = Update::default();
+    update.edit_rhs(2, Change::Add(0.5), None);
+    live.apply(&update).unwrap();
+    live.settle();
+    compare_with_cold(&mut live, &a, &b, "changed");
+}
+
+fn check(seed: u64, coverage: &mut Coverage) {
+    let mut rng = TestRng::seeded(10_000 + seed);
+    let mut grid = Grid::random(&mut rng);
+    let mut live = live_solve(&grid.a, &grid.b, Options::default());
+    for round in 0..8 {
+        let update = grid.random_update(&mut rng);
+        live.apply(&update).unwrap();
+        let context = format!("seed {seed}, change {round}, A = {:?}, b = {:?}", grid.a, grid.b);
+        live.settle();
+        let (is_solved, is_determined) = compare_with_cold(&mut live, &grid.a, &grid.b, &context);
+        coverage.singular += usize::from(!is_determined);
+        coverage.unbalanced += usize::from(!is_solved);
+        coverage.badly_scaled += usize::from(grid.grounds.iter().any(|ground| *ground > 100.0));
+    }
+}
+
+/// Beside a slack that is held by a big number, and without any slack: changes of loads solve with the factor there is.
+#[test]
+fn factorization_is_reused_while_only_b_changes() {
+    let mut a: Dense = vec![vec![0.0; 40]; 40];
+    (1..40).for_each(|bus| connect(&mut a, (bus, bus / 2), 1.5));
+    for ground in [1e12, 0.0] {
+        a[0][0] += ground;
+        let mut b = vec![0.0; 40];
+        let mut live = live_solve(&a, &b, Options::default());
+        for round in 0..5 {
+            let mut update = Update::default();
+            for (bus, load) in [(39, 0.25), (20, -0.25)] {
+                b[bus] += load;
+                update.edit_rhs(bus, Change::Add(load), None);
+            }
+            live.apply(&update).unwrap();
+            let setups = setups_until_idle(&mut live);
+            assert!(round == 0 || setups == 0, "{setups} set-ups, ground {ground:e}");
+            assert!(live.is_settled());
+            assert_solved(&a, &b, &live.copy_x(), 1e-8, "a load has moved");
+        }
+        a[0][0] -= ground;
+    }
+}
+
+#[test]
+fn live_solve_agrees_with_cold_solve() {
+    let mut coverage = Coverage::default();
+    (0..1_000).for_each(|seed| check(seed, &mut coverage));
+    let Coverage { singular, unbalanced, badly_scaled } = coverage;
+    let min_count = singular.min(unbalanced).min(badly_scaled);
+    assert!(
+        min_count > 500,
+        "{singular} singular, {unbalanced} unbalanced, {badly_scaled} badly scaled"
+    );
+}

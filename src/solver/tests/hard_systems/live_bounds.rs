@@ -1,0 +1,102 @@
+//! Live systems of which nothing is proven: whatever method keeps them, each state says how far off it is.
+
+use super::live::live_solve;
+use super::{connect, max_abs};
+use crate::tests::support::{Dense, TestRng, dense_solution, system_from_dense};
+use crate::{BoundKind, Change, MethodName, Options, Update};
+
+/// Springs, some of which push where others pull.
+fn stiffness_matrix(rng: &mut TestRng, n: usize) -> Dense {
+    let mut a = vec![vec![0.0; n]; n];
+    for i in 1..n {
+        connect(&mut a, (i, rng.below(i)), rng.eighths());
+        let (j, value) = (rng.below(i), rng.eighths());
+        for (row, col) in [(i, i), (j, j), (i, j), (j, i)] {
+            a[row][col] += value;
+        }
+    }
+    a
+}
+
+/// A circuit with amplifiers: no symmetry, no dominance.
+fn circuit_matrix(rng: &mut TestRng, n: usize) -> Dense {
+    let mut a = vec![vec![0.0; n]; n];
+    for (i, row) in a.iter_mut().enumerate() {
+        row[i] = 6.0;
+        row[(i + 1) % n] += rng.eighths();
+        (0..3).for_each(|_| row[rng.below(n)] += rng.integer(8));
+    }
+    a
+}
+
+/// A load or an entry changes, in a symmetric matrix two.
+fn random_update(rng: &mut TestRng, a: &mut Dense, b: &mut [f64], is_symmetric: bool) -> Update {
+    let (i, j) = (rng.below(b.len()), rng.below(b.len()));
+    let mut update = Update::default();
+    if rng.below(2) == 0 {
+        b[i] += rng.integer(8) / 8.0;
+        update.edit_rhs(i, Change::Set(b[i]), None);
+        return update;
+    }
+    a[i][j] += rng.integer(4);
+    update.edit_entry(i, j, Change::Set(a[i][j]), None);
+    if is_symmetric && i != j {
+        a[j][i] = a[i][j];
+        update.edit_entry(j, i, Change::Set(a[i][j]), None);
+    }
+    update
+}
+
+/// Counts states of which a new solve of the same system gives a bound, and errors above what the session says.
+fn check(
+    method: MethodName,
+    is_symmetric: bool,
+    seed: u64,
+    (states, violations): (&mut u32, &mut u32),
+) {
+    let mut rng = TestRng::seeded(30_000 + seed);
+    // Small ones are solved anew with each change of the matrix, large ones are not.
+    let n = if seed < 4 { 202 } else { 5 + rng.below(25) };
+    let mut a =
+        if is_symmetric { stiffness_matrix(&mut rng, n) } else { circuit_matrix(&mut rng, n) };
+    let mut b: Vec<f64> = (0..n).map(|_| rng.integer(8) / 8.0).collect();
+    let options = Options { method, ..Options::default() };
+    let mut live = live_solve(&a, &b, options.clone());
+    for round in 0..8 {
+        let update = random_update(&mut rng, &mut a, &mut b, is_symmetric);
+        live.apply(&update).unwrap();
+        live.settle();
+        let context = format!("{method}, symmetric {is_symmetric}, seed {seed}, turn {round}");
+        let cold = super::solve(system_from_dense(&a, b.clone()), options.clone());
+        if !live.is_settled() || !cold.error_bound.is_finite() {
+            continue;
+        }
+        let bound = live.error_bound();
+        assert_ne!(
+            bound.kind,
+            BoundKind::None,
+            "{context}: a new solve says {:e}",
+            cold.error_bound
+        );
+        let x = live.copy_x();
+        let Some(exact) = dense_solution(&a, &b) else { continue };
+        let error = x.iter().zip(&exact).map(|(x, exact)| (x - exact).abs()).fold(0.0, f64::max);
+        *states += 1;
+        *violations += u32::from(error > bound.absolute + 1e-12 * max_abs(&exact));
+    }
+}
+
+#[test]
+fn live_solve_has_bound_whenever_cold_solve_does() {
+    let methods = [MethodName::Hybrid, MethodName::Direct, MethodName::Gmres, MethodName::Bicgstab];
+    let (mut states, mut violations) = (0, 0);
+    for seed in 0..160 {
+        for is_symmetric in [true, false] {
+            let method = methods[seed as usize % methods.len()];
+            check(method, is_symmetric, seed, (&mut states, &mut violations));
+        }
+    }
+    println!("{violations} of {states} above their bound");
+    assert!(states > 2_000, "{states}");
+    assert!(500 * violations <= states, "{violations} of {states}");
+}

@@ -1,0 +1,192 @@
+//! Systems that are singular in several ways at once, and others that only look so.
+
+use super::{connect, solve};
+use crate::advanced::Outcome;
+use crate::advanced::analysis::Analysis;
+use crate::cold::ColdSolve;
+use crate::tests::support::{Dense, TestRng, system_from_dense};
+use crate::types::outcome::Step;
+use crate::{CancelToken, Options};
+
+/// How many unknowns whole numbers of moderate size leave open.
+fn nullity(mut rows: Dense) -> usize {
+    let n = rows.len();
+    let mut rank = 0;
+    for col in 0..n {
+        let size = |&row: &usize| rows[row][col].abs();
+        let Some(pivot) = (rank..n).max_by(|i, j| size(i).total_cmp(&size(j))) else { break };
+        if size(&pivot) < 1e-9 {
+            continue;
+        }
+        rows.swap(pivot, rank);
+        let pivot_row = rows[rank].clone();
+        for row in &mut rows[rank + 1..] {
+            let multiplier = row[col] / pivot_row[col];
+            row.iter_mut().zip(&pivot_row).for_each(|(a, pivot_row)| *a -= multiplier * pivot_row);
+        }
+        rank += 1;
+    }
+    n - rank
+}
+
+/// A part of a system: a network with or without a ground, a product of low rank, a chain, an empty row.
+fn random_block(rng: &mut TestRng) -> Dense {
+    let kind = rng.below(5);
+    let size = [5 + rng.below(60), 20 + rng.below(60), 3 + rng.below(6), 2 + rng.below(6)];
+    let n = size.get(kind).copied().unwrap_or(1);
+    let mut a = vec![vec![0.0; n]; n];
+    match kind {
+        0 | 1 => {
+            (1..n).for_each(|bus| connect(&mut a, (bus, rng.below(bus)), rng.eighths()));
+            a[0][0] += kind as f64;
+        }
+        2 => {
+            let rank = n - 1 - rng.below(2);
+            let mut factor = || -> Dense {
+                (0..n).map(|_| (0..rank).map(|_| rng.integer(3)).collect()).collect()
+            };
+            let (left, right) = (factor(), factor());
+            for (row, left) in a.iter_mut().zip(&left) {
+                for (a, right) in row.iter_mut().zip(&right) {
+                    *a = left.iter().zip(right).map(|(l, r)| l * r).sum();
+                }
+            }
+        }
+        3 => {
+            for (state, row) in a.iter_mut().enumerate() {
+                row[state] += 1.0;
+                row[(state + 1) % n] -= 0.5;
+                row[rng.below(n)] -= 0.5;
+            }
+        }
+        _ => {}
+    }
+    a
+}
+
+/// Parts side by side, and how many unknowns they leave open.
+fn random_block_diagonal(rng: &mut TestRng, min_size: usize) -> (Dense, usize) {
+    let (mut a, mut total_nullity): (Dense, usize) = (vec![], 0);
+    while a.len() <= min_size {
+        let block = random_block(rng);
+        total_nullity += nullity(block.clone());
+        let (first, n) = (a.len(), a.len() + block.len());
+        a.iter_mut().for_each(|row| row.resize(n, 0.0));
+        a.extend(block.into_iter().map(|row| [vec![0.0; first], row].concat()));
+    }
+    (a, total_nullity)
+}
+
+/// Adds rows to others, and columns: what was open stays so, and no part is left for itself.
+fn couple_blocks(rng: &mut TestRng, a: &mut Dense) {
+    for _ in 0..a.len() / 2 {
+        let (from, to) = (rng.below(a.len()), rng.below(a.len()));
+        let row = a[from].clone();
+        if from != to {
+            a[to].iter_mut().zip(&row).for_each(|(a, from)| *a += from);
+        }
+        let (from, to) = (rng.below(a.len()), rng.below(a.len()));
+        if from != to {
+            a.iter_mut().for_each(|row| row[to] += row[from]);
+        }
+    }
+}
+
+#[test]
+fn full_nullity_is_reported() {
+    // The last ones have an empty row in a part that is singular by its numbers as well.
+    for seed in (0..1_000).chain([1910, 2225]) {
+        let mut rng = TestRng::seeded(40_000 + seed);
+        let min_size = if seed % 10 == 0 || seed > 1_000 { 200 } else { 8 };
+        let (mut a, total_nullity) = random_block_diagonal(&mut rng, min_size);
+        if seed % 4 == 0 {
+            couple_blocks(&mut rng, &mut a);
+        }
+        let x_true: Vec<f64> = a.iter().map(|_| rng.integer(4)).collect();
+        let dot = |row: &Vec<f64>| row.iter().zip(&x_true).map(|(a, x)| a * x).sum();
+        let b = a.iter().map(dot).collect();
+        let result = solve(system_from_dense(&a, b), Options::default());
+        let context = format!("seed {seed}, {} unknowns, {total_nullity} open", a.len());
+        assert!(
+            matches!(result.outcome, Outcome::Converged { .. }),
+            "{context}: {:?}",
+            result.outcome
+        );
+        assert_eq!(result.undetermined.len(), total_nullity, "{context}");
+    }
+}
+
+#[test]
+fn cancelled_singular_solve_resumes_to_same_result() {
+    let mut singular = 0;
+    for seed in 0..8 {
+        let mut rng = TestRng::seeded(70_000 + seed);
+        let (mut a, _) = random_block_diagonal(&mut rng, 60);
+        couple_blocks(&mut rng, &mut a);
+        let b = a.iter().map(|_| rng.integer(4)).collect();
+        let system = system_from_dense(&a, b);
+        let solve = |cancel_at: usize| {
+            let (options, analysis) = (Options::default(), Analysis::new(&system));
+            let mut cold = ColdSolve::new(system.clone(), analysis, None, options).unwrap();
+            let cancel = CancelToken::new();
+            cold.set_cancel_token(cancel.clone());
+            for step in 0..1_000 {
+                if step == cancel_at {
+                    cancel.cancel()
+                } else {
+                    cancel.reset()
+                }
+                if let Step::Finished(outcome) = cold.step() {
+                    return (step, outcome, cold.undetermined().to_vec(), cold.solution().to_vec());
+                }
+            }
+            panic!("the solve does not end");
+        };
+        let (steps, outcome, undetermined, x) = solve(usize::MAX);
+        if undetermined.is_empty() {
+            continue;
+        }
+        let mut interrupted = 0;
+        for at in 0..=steps {
+            let (resumed_steps, resumed_outcome, resumed_undetermined, y) = solve(at);
+            interrupted += usize::from(resumed_steps > steps);
+            assert_eq!(
+                (&resumed_outcome, &resumed_undetermined, &y),
+                (&outcome, &undetermined, &x),
+                "seed {seed}, step {at}"
+            );
+        }
+        singular += usize::from(interrupted > 3);
+    }
+    assert!(singular > 3);
+}
+
+#[test]
+fn large_kkt_system_is_not_reported_singular() {
+    for seed in 0..40 {
+        let mut rng = TestRng::seeded(900 + seed);
+        let (variables, constraints) = (180 + rng.below(60), 21 + rng.below(40));
+        let n = variables + constraints;
+        let mut a = vec![vec![0.0; n]; n];
+        let decades = 6 + rng.below(9);
+        for (i, row) in a.iter_mut().enumerate().take(variables) {
+            let decade = rng.below(decades) as i32 - decades as i32 / 2;
+            row[i] = rng.eighths() * 10_f64.powi(decade);
+        }
+        for constraint in 0..constraints {
+            for value in [4.0, 1.0, -2.0, 1.0] {
+                // The first is its own, so that no constraint follows from others.
+                let variable = match value {
+                    4.0 => constraint,
+                    _ => constraints + rng.below(variables - constraints),
+                };
+                a[variables + constraint][variable] = value;
+                a[variable][variables + constraint] = value;
+            }
+        }
+        let b = (0..n).map(|_| rng.integer(9)).collect();
+        let result = solve(system_from_dense(&a, b), Options::default());
+        let is_solved = matches!(result.outcome, Outcome::Converged { .. });
+        assert!(is_solved && result.undetermined.is_empty(), "seed {seed}: {:?}", result.outcome);
+    }
+}

@@ -1,0 +1,376 @@
+//! Numbers a session's frames and brings them to everyone who listens; keeps the facts so that a late
+//! listener learns what happened before it came, and the latest frames for one that comes again.
+//!
+//! A listener that has missed frames for good gets the facts first, then the present `x`, and the `gap` last. So a
+//! listener that acts on the gap already has everything that it needs. Only an `end` comes after the gap.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::ids::{FrameSequence, SessionId, SubscriptionId, SystemVersion};
+use crate::protocol::frame::{Frame, FrameBody, Gap};
+use crate::protocol::published_frames::PublishedFrames;
+use crate::runtime::environment::Environment;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::stream::frame_channel::FrameSender;
+use crate::stream::frame_history::FrameHistory;
+
+/// Facts kept for late listeners. A solve has few set-ups and method changes; a live session may have any
+/// number, and keeps the newest of them.
+const MAX_RETAINED_FRAMES: usize = 256;
+
+/// The frames of one session and the listeners they go to.
+pub struct Publisher {
+    session: SessionId,
+    environment: Environment,
+    sequence: FrameSequence,
+    retained: Vec<Arc<Frame>>,
+    history: FrameHistory,
+    /// The end of the life before, and the first frame of this one. No frame had the numbers between them.
+    sequence_jump: Option<(FrameSequence, FrameSequence)>,
+    last_update: Option<Arc<Frame>>,
+    last_signal: Option<Arc<Frame>>,
+    last_verification: Option<Arc<Frame>>,
+    subscribers: BTreeMap<SubscriptionId, Subscriber>,
+}
+
+struct Subscriber {
+    frames: FrameSender,
+    include_solution: bool,
+    /// Is sent nothing any more. By mistake only.
+    is_forgotten: Cell<bool>,
+}
+
+/// What a listener that was added has got.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CatchUp {
+    /// The facts so far and the last update, or all frames of this life.
+    Fresh,
+    /// Every frame that it had missed, or what there still is of a session that has ended.
+    Resumed,
+    /// The facts that it had missed and the last update. Of the rest it is yet to be told.
+    Gap(Gap),
+}
+
+impl Publisher {
+    /// Keeps the latest frames within `max_history_bytes`.
+    pub fn new(session: SessionId, environment: Environment, max_history_bytes: usize) -> Self {
+        Self {
+            session,
+            environment,
+            sequence: FrameSequence::default(),
+            retained: Vec::new(),
+            history: FrameHistory::new(max_history_bytes),
+            sequence_jump: None,
+            last_update: None,
+            last_signal: None,
+            last_verification: None,
+            subscribers: BTreeMap::new(),
+        }
+    }
+
+    /// Goes on after the frames of an earlier life.
+    /// With `final_sequence`, the last of them, there were none after it.
+    pub fn resume_after(&mut self, sequence: FrameSequence, final_sequence: Option<FrameSequence>) {
+        self.sequence = sequence;
+        self.sequence_jump = final_sequence.map(|last| (last, sequence.next()));
+    }
+
+    /// Adds a listener and sends it what it has not had: with `from`, the frames from this one on, and
+    /// where they are no longer all kept, as without it, the facts and the last update, in order.
+    pub fn subscribe(
+        &mut self,
+        subscription: SubscriptionId,
+        frames: FrameSender,
+        include_solution: bool,
+        from: Option<FrameSequence>,
+    ) -> CatchUp {
+        let subscriber = Subscriber { frames, include_solution, is_forgotten: Cell::new(false) };
+        let epoch_start = self
+            .sequence_jump
+            .filter(|(end, first)| from.is_some_and(|from| (*end..=*first).contains(&from)));
+        let epoch_start = epoch_start.map(|(_, first)| first);
+        let (backlog, catch_up) = match epoch_start.or(from) {
+            None => self.full_backlog(),
+            Some(from) => match self.history.since(from, self.sequence) {
+                Some(missed) if missed.is_empty() => {
+                    // Who has had the end is told it again: nothing else would ever come.
+                    (Vec::from_iter(self.end_frame().cloned()), CatchUp::Resumed)
+                }
+                Some(missed) => {
+                    let missed = match include_solution {
+                        true => missed,
+                        false => without_solutions(&missed),
+                    };
+                    subscriber.frames.replay(missed, self.environment.node);
+                    // Its `x` is another than this life began with, so it needs the present one.
+                    let is_new = epoch_start.is_some() && self.end_frame().is_none();
+                    (vec![], if is_new { CatchUp::Fresh } else { CatchUp::Resumed })
+                }
+                None => self.backlog_after_gap(from),
+            },
+        };
+        subscriber.send_private(&backlog, &self.environment);
+        self.subscribers.insert(subscription, subscriber);
+        catch_up
+    }
+
+    fn full_backlog(&self) -> (Vec<Arc<Frame>>, CatchUp) {
+        let backlog = self.backlog(FrameSequence::default());
+        let catch_up =
+            if backlog.last().is_some_and(is_end) { CatchUp::Resumed } else { CatchUp::Fresh };
+        (backlog, catch_up)
+    }
+
+    fn end_frame(&self) -> Option<&Arc<Frame>> {
+        self.retained.last().filter(|last| is_end(last))
+    }
+
+    /// What there still is for a listener that wanted everything from this number on.
+    fn backlog_after_gap(&self, from_sequence: FrameSequence) -> (Vec<Arc<Frame>>, CatchUp) {
+        // A number that was never given names nothing that the listener could have had.
+        let is_known = from_sequence <= self.sequence;
+        let since = if is_known { from_sequence } else { FrameSequence::default() };
+        let mut frames = self.backlog(since);
+        // Nothing comes after an end.
+        let end = frames.pop_if(|last| is_end(last));
+        let Some(end) = end else {
+            return (frames, CatchUp::Gap(Gap { from_sequence, continues_after: self.sequence }));
+        };
+        let sequence = FrameSequence(end.sequence.0 - 1);
+        let body = FrameBody::Gap(Gap { from_sequence, continues_after: sequence });
+        let gap = Frame { body, sequence, ..Frame::clone(&end) };
+        frames.extend([Arc::new(gap), end]);
+        (frames, CatchUp::Resumed)
+    }
+
+    /// The facts and the latest of everything else, from this number on, in order.
+    fn backlog(&self, since: FrameSequence) -> Vec<Arc<Frame>> {
+        let mut backlog = self.retained.clone();
+        backlog.extend(self.last_update.clone());
+        backlog.extend(self.last_signal.clone());
+        backlog.extend(self.last_verification.clone());
+        backlog.retain(|frame| frame.sequence >= since);
+        backlog.sort_by_key(|frame| frame.sequence);
+        backlog
+    }
+
+    pub fn unsubscribe(&mut self, subscription: SubscriptionId) {
+        self.subscribers.remove(&subscription);
+    }
+
+    /// Numbers these bodies, which speak of this version of the system, keeps the facts among them, and sends them to
+    /// every listener.
+    pub fn publish(&mut self, system_version: SystemVersion, bodies: Vec<FrameBody>) {
+        if bodies.is_empty() {
+            return;
+        }
+        let timestamp = self.environment.clock.wall();
+        let mut frames = Vec::with_capacity(bodies.len());
+        for body in bodies {
+            self.sequence = self.sequence.next();
+            let is_retained = is_retained(&body);
+            let frame = Arc::new(Frame {
+                session_id: self.session,
+                sequence: self.sequence,
+                timestamp,
+                system_version,
+                body,
+            });
+            if is_retained {
+                retain_frame(&mut self.retained, Arc::clone(&frame));
+            }
+            match &frame.body {
+                FrameBody::IterationUpdate(_) => self.last_update = Some(Arc::clone(&frame)),
+                FrameBody::ConvergenceSignal(_) => self.last_signal = Some(Arc::clone(&frame)),
+                FrameBody::VerificationResult(_) => {
+                    self.last_verification = Some(Arc::clone(&frame))
+                }
+                _ => {}
+            }
+            frames.push(frame);
+        }
+        // What is the same for several listeners is sent as one, so that its text is rendered once.
+        let full: Vec<_> = PublishedFrames::batches(&frames).collect();
+        full.iter().for_each(|published| self.history.push(Arc::clone(published)));
+        let without_solution = without_solutions(&full);
+        for subscriber in self.subscribers.values() {
+            let batch = match subscriber.include_solution {
+                true => &full,
+                false => &without_solution,
+            };
+            subscriber.send(batch, &self.environment);
+        }
+    }
+
+    /// Says that [`publish_to`](Self::publish_to) is yet to come for a listener, with this gap if there is one.
+    pub fn begin_catch_up(&self, subscription: SubscriptionId, gap: Option<Gap>) {
+        if let Some(Subscriber { frames, .. }) = self.subscribers.get(&subscription)
+            && (gap.is_some() || frames.is_lossless())
+        {
+            frames.begin_catch_up();
+        }
+    }
+
+    /// Sends one listener what only it needs, under the number of the last frame.
+    pub fn publish_to(
+        &self,
+        subscription: SubscriptionId,
+        system_version: SystemVersion,
+        bodies: Vec<FrameBody>,
+    ) {
+        let Some(subscriber) = self.subscribers.get(&subscription) else { return };
+        let frame = |body| {
+            Arc::new(Frame {
+                session_id: self.session,
+                sequence: self.sequence,
+                timestamp: self.environment.clock.wall(),
+                system_version,
+                body,
+            })
+        };
+        let frames: Vec<_> = bodies.into_iter().map(frame).collect();
+        subscriber.send_private(&frames, &self.environment);
+        subscriber.frames.finish_catch_up(self.environment.node);
+    }
+}
+
+impl Subscriber {
+    /// Sends what only this listener gets.
+    fn send_private(&self, frames: &[Arc<Frame>], environment: &Environment) {
+        let full: Vec<_> = PublishedFrames::batches(frames).collect();
+        match self.include_solution {
+            true => self.send(&full, environment),
+            false => self.send(&without_solutions(&full), environment),
+        }
+    }
+
+    fn send(&self, batch: &[Arc<PublishedFrames>], environment: &Environment) {
+        for published in batch {
+            if environment.has_seeded_bug(SeededBug::StarvesSlowSubscribers) {
+                self.is_forgotten.set(self.is_forgotten.get() || self.frames.is_lagging());
+            }
+            if self.is_forgotten.get() {
+                return;
+            }
+            if environment.has_seeded_bug(SeededBug::DropsFrames) && self.frames.is_lagging() {
+                let mut frames = published.frames().to_vec();
+                frames.retain(|frame| !frame.body.is_conflatable());
+                self.frames.send(&Arc::new(PublishedFrames::new(frames)), environment.node);
+            } else {
+                self.frames.send(published, environment.node);
+            }
+        }
+    }
+}
+
+fn is_end(frame: &Arc<Frame>) -> bool {
+    matches!(frame.body, FrameBody::End(_))
+}
+
+fn is_solution(frame: &Frame) -> bool {
+    matches!(frame.body, FrameBody::Solution(_))
+}
+
+/// The same for who has no use for solutions.
+fn without_solutions(batch: &[Arc<PublishedFrames>]) -> Vec<Arc<PublishedFrames>> {
+    let strip_solution = |published: &Arc<PublishedFrames>| {
+        if !published.has_solution() {
+            return vec![Arc::clone(published)];
+        }
+        let mut frames = published.frames().to_vec();
+        frames.retain(|frame| !is_solution(frame));
+        PublishedFrames::batches(&frames).collect()
+    };
+    batch.iter().flat_map(strip_solution).collect()
+}
+
+fn retain_frame(retained: &mut Vec<Arc<Frame>>, frame: Arc<Frame>) {
+    if retained.len() >= MAX_RETAINED_FRAMES {
+        let oldest = retained.iter().position(|frame| is_transient(&frame.body));
+        retained.remove(oldest.unwrap_or(0));
+    }
+    retained.push(frame);
+}
+
+/// Whether it is of less use to a late listener the older it gets.
+fn is_transient(body: &FrameBody) -> bool {
+    matches!(
+        body,
+        FrameBody::Prepared(_)
+            | FrameBody::MethodChanged(_)
+            | FrameBody::Correction(_)
+            | FrameBody::Durability(_)
+            | FrameBody::Error { .. }
+    )
+}
+
+/// Whether a late listener must learn of it.
+fn is_retained(body: &FrameBody) -> bool {
+    match body {
+        FrameBody::SessionOpened(_)
+        | FrameBody::Prepared(_)
+        | FrameBody::MethodChanged(_)
+        | FrameBody::Correction(_)
+        | FrameBody::Restored(_)
+        | FrameBody::Durability(_)
+        | FrameBody::Solution(_)
+        | FrameBody::Error { .. }
+        | FrameBody::End(_) => true,
+        FrameBody::Snapshot(_)
+        | FrameBody::Gap(_)
+        | FrameBody::IterationUpdate(_)
+        | FrameBody::CostsAccepted(_)
+        | FrameBody::ConvergenceSignal(_)
+        | FrameBody::VerificationResult(_)
+        | FrameBody::Heartbeat(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_solver::{MethodName, PreconditionerName};
+
+    use super::*;
+    use crate::protocol::frame::{End, EndReason, Prepared};
+    use crate::protocol::timestamp::Timestamp;
+
+    fn frame(sequence: u64, body: FrameBody) -> Arc<Frame> {
+        Arc::new(Frame {
+            session_id: SessionId::from_random_bits(1),
+            sequence: FrameSequence(sequence),
+            timestamp: Timestamp::default(),
+            system_version: SystemVersion::default(),
+            body,
+        })
+    }
+
+    #[test]
+    fn retention_drops_oldest_transient_frames_first() {
+        let end = End {
+            reason: EndReason::Deleted,
+            detail: String::new(),
+            iterations: 0,
+            residual_norm: None,
+            relative_residual: None,
+            elapsed_ms: 0.0,
+            flops: 0,
+        };
+        let mut retained = vec![];
+        retain_frame(&mut retained, frame(1, FrameBody::End(end)));
+        for sequence in 2..1_000 {
+            let prepared = FrameBody::Prepared(Prepared {
+                method: MethodName::Direct,
+                preconditioner: PreconditionerName::None,
+                description: String::new(),
+                preparation_time_ms: 0.0,
+                memory_usage_mb: 0.0,
+            });
+            retain_frame(&mut retained, frame(sequence, prepared));
+        }
+        let numbers: Vec<u64> = retained.iter().map(|frame| frame.sequence.0).collect();
+        let newest = 1_000 - (MAX_RETAINED_FRAMES as u64 - 1);
+        assert!(numbers.into_iter().eq([1].into_iter().chain(newest..1_000)));
+    }
+}

@@ -1,0 +1,122 @@
+//! The side of a node that is asked by another: hands on each request with the way back to its asker.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::sync::{Notify, watch};
+
+use crate::runtime::links::ByteStream;
+use crate::runtime::tasks::race;
+use crate::swarm::chunk::MessageError;
+use crate::swarm::connection::{Connection, LinkContext, LinkError, MAX_OPEN_CALLS, Outbox};
+use crate::swarm::message::{CallId, Message, Reply, Request};
+use crate::swarm::node_error::NodeError;
+
+/// The other end of one call.
+pub struct Responder {
+    id: CallId,
+    outbox: Outbox,
+    signals: Rc<CallSignals>,
+    calls: OpenCalls,
+}
+
+/// Why nobody waits for a reply any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CloseReason {
+    Cancelled,
+    /// The connection or the asking node has ended, and its client may come again.
+    Disconnected,
+}
+
+#[derive(Default)]
+struct CallSignals {
+    credit: Notify,
+    closed: watch::Sender<Option<CloseReason>>,
+}
+
+type OpenCalls = Rc<RefCell<BTreeMap<CallId, Rc<CallSignals>>>>;
+
+/// Gives `answer` each request that comes over a connection, until that ends. When `leaving` resolves, the peer is told
+/// to hang up as soon as it has all its answers.
+pub async fn serve_calls(
+    context: &Arc<LinkContext>,
+    stream: Box<dyn ByteStream>,
+    shutdown: impl Future<Output = ()>,
+    handler: impl Fn(Request, Responder),
+) -> LinkError {
+    let stream = match context.handshake(stream).await {
+        Ok(established) => established,
+        Err(error) => return error,
+    };
+    let ((connection, outbox), calls) = (Connection::new(context), OpenCalls::default());
+    let on_message = |message| {
+        let mut open = calls.borrow_mut();
+        match message {
+            Message::Request(id, request)
+                if open.len() < MAX_OPEN_CALLS && !open.contains_key(&id) =>
+            {
+                let signals = Rc::clone(open.entry(id).or_default());
+                drop(open);
+                handler(
+                    request,
+                    Responder { id, outbox: outbox.clone(), signals, calls: Rc::clone(&calls) },
+                );
+            }
+            Message::Credit(id) => open.get(&id).iter().for_each(|call| call.credit.notify_one()),
+            Message::Cancel(id) => {
+                open.remove(&id).iter().for_each(|call| call.close(CloseReason::Cancelled))
+            }
+            Message::Detach(id) => {
+                open.remove(&id).iter().for_each(|call| call.close(CloseReason::Disconnected))
+            }
+            Message::Request(..) | Message::Reply(..) | Message::ShuttingDown => {
+                return Err(MessageError::Unexpected);
+            }
+        }
+        Ok(())
+    };
+    let announce_shutdown = async {
+        shutdown.await;
+        outbox.send_control(&Message::ShuttingDown);
+        pending().await
+    };
+    let error = race(announce_shutdown, connection.run(stream, on_message)).await;
+    calls.take().values().for_each(|call| call.close(CloseReason::Disconnected));
+    error
+}
+
+impl CallSignals {
+    fn close(&self, reason: CloseReason) {
+        self.closed.send_replace(Some(reason));
+    }
+}
+
+impl Responder {
+    /// Waits until the connection has a place for the reply. Its end is told by [`closed`](Self::closed).
+    pub async fn reply(&self, reply: Reply) {
+        if self.outbox.send(Message::Reply(self.id, reply)).await == Err(LinkError::TooLong) {
+            self.outbox.send_control(&Message::Reply(self.id, Err(NodeError::RelayFailed)));
+        }
+    }
+
+    /// Resolves when the asker has room for one more batch of frames.
+    pub async fn wait_for_credit(&self) {
+        self.signals.credit.notified().await;
+    }
+
+    /// Resolves when nobody waits for a reply any more.
+    pub async fn closed(&self) -> CloseReason {
+        let mut closed = self.signals.closed.subscribe();
+        let reason = closed.wait_for(Option::is_some).await.ok().and_then(|reason| *reason);
+        reason.expect("the sender lives as long as the asker")
+    }
+}
+
+impl Drop for Responder {
+    fn drop(&mut self) {
+        self.calls.borrow_mut().remove(&self.id);
+    }
+}

@@ -1,0 +1,43 @@
+//! Has equal solutions from a peer held once. A thousand slow readers of one session would hold a thousand copies of its
+//! `x` otherwise.
+
+use std::sync::{Arc, Weak};
+
+use crate::protocol::frame::FrameBody;
+use crate::swarm::message::Response;
+
+/// A shorter `x` is not worth the search.
+const MIN_UNKNOWNS: usize = 1_024;
+
+/// The solutions that have come over one connection, and that somebody still holds.
+#[derive(Debug, Default)]
+pub struct SolutionCache(Vec<Weak<Vec<f64>>>);
+
+impl SolutionCache {
+    /// Replaces each `x` of an answer by an equal one that is held already. Linear in what is held, at worst.
+    pub fn deduplicate(&mut self, response: &mut Response) {
+        if let Response::ReadResult(result) = response {
+            result.state.iter_mut().for_each(|state| self.intern(&mut state.x));
+        }
+        if let Response::Frames(frames) = response {
+            for frame in frames.iter_mut().filter_map(Arc::get_mut) {
+                if let FrameBody::Solution(it) | FrameBody::Snapshot(it) = &mut frame.body {
+                    self.intern(&mut it.x);
+                }
+            }
+        }
+    }
+
+    fn intern(&mut self, x: &mut Arc<Vec<f64>>) {
+        if x.len() < MIN_UNKNOWNS {
+            return;
+        }
+        self.0.retain(|cached| cached.strong_count() > 0);
+        let bits = |value: &f64| value.to_bits();
+        let mut cached = self.0.iter().rev().filter_map(Weak::upgrade);
+        match cached.find(|cached| cached.iter().map(bits).eq(x.iter().map(bits))) {
+            Some(cached) => *x = cached,
+            None => self.0.push(Arc::downgrade(x)),
+        }
+    }
+}

@@ -1,0 +1,312 @@
+//! The actor of a validator. It holds `A` and `b` of sessions, checks an `x` against them, writes down what it is about to
+//! sign, and signs. It solves nothing. It has a thread of its own, because its ledger blocks.
+//!
+//! Copies are a cache: one that is lost or evicted is sent again. Only the ledger has to last.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::{Actor, AsyncContext, Context, Handler, Message};
+use tokio::sync::oneshot;
+use weir_solver::Update;
+use weir_solver::advanced::Replica;
+
+use crate::ids::{SessionId, SystemVersion};
+use crate::policy::durability::epoch_of;
+use crate::protocol::certificate::{MAX_NONCE_CHARS, Vote, VoteKind, matrix_digest, vector_digest};
+use crate::protocol::validators::ValidatorSet;
+use crate::runtime::config::NodeConfig;
+use crate::runtime::environment::Environment;
+use crate::runtime::event::Event;
+use crate::runtime::keyring::Signer;
+use crate::runtime::moment::Moment;
+use crate::runtime::seeded_bug::SeededBug;
+use crate::swarm::evidence::Evidence;
+use crate::swarm::validator_message::{
+    DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
+};
+
+/// What a copy takes beside its numbers.
+const OVERHEAD_BYTES: u64 = 1 << 10;
+/// A full ledger keeps a session for so long beyond the longest duration, in case clocks are wrong.
+const RETENTION_MARGIN: Duration = Duration::from_secs(3_600);
+
+/// Owner of a session → Witness. An owner has one of these out for each session.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct ValidatorCall {
+    pub session: SessionId,
+    pub request: ValidatorRequest,
+    pub reply: oneshot::Sender<ValidatorReply>,
+}
+
+/// Witness → itself, behind what waits in its mailbox: one sync then serves all votes.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Commit;
+
+pub struct Validator {
+    environment: Environment,
+    validators: ValidatorSet,
+    signer: Arc<Signer>,
+    evidence: Evidence,
+    retention: Duration,
+    replicas: BTreeMap<SessionId, CachedReplica>,
+    bytes: u64,
+    max_bytes: u64,
+    /// Votes that nobody may see before the ledger has them.
+    uncommitted: Vec<(Vote, oneshot::Sender<ValidatorReply>)>,
+    /// A fault of the ledger is told once.
+    is_failing: bool,
+}
+
+struct CachedReplica {
+    replica: Replica,
+    version: SystemVersion,
+    last_used: Moment,
+    /// What the owner has claimed last.
+    proposed: Option<Vote>,
+}
+
+impl Validator {
+    pub fn new(
+        environment: Environment,
+        config: &NodeConfig,
+        validators: ValidatorSet,
+        signer: Arc<Signer>,
+        evidence: Evidence,
+    ) -> Self {
+        Self {
+            environment,
+            validators,
+            signer,
+            evidence,
+            retention: config.max_session_duration.saturating_add(RETENTION_MARGIN),
+            replicas: BTreeMap::new(),
+            bytes: 0,
+            max_bytes: config.max_replica_bytes,
+            uncommitted: vec![],
+            is_failing: false,
+        }
+    }
+
+    /// `current` is the copy of the session, which is out of the map meanwhile.
+    fn execute(
+        &mut self,
+        session: SessionId,
+        request: ValidatorRequest,
+        cached: &mut Option<CachedReplica>,
+    ) -> Result<Option<Vote>, DeclineReason> {
+        match request {
+            ValidatorRequest::InstallReplica(version, _)
+            | ValidatorRequest::DropReplica(version)
+                if cached
+                    .as_ref()
+                    .is_some_and(|cached| epoch_of(cached.version.0) > epoch_of(version.0)) =>
+            {
+                return Err(DeclineReason::Superseded);
+            }
+            ValidatorRequest::InstallReplica(version, replica) => {
+                self.environment.recorder.record(Event::ReplicaFetched { session, version });
+                let proposed = cached.take().and_then(|cached| cached.proposed);
+                *cached = Some(CachedReplica {
+                    replica,
+                    version,
+                    last_used: Moment::default(),
+                    proposed,
+                });
+            }
+            ValidatorRequest::DropReplica(_) => *cached = None,
+            ValidatorRequest::ApplyUpdates(batches) => {
+                batches.iter().try_for_each(|batch| self.apply(session, batch, cached))?
+            }
+            ValidatorRequest::Validate(proposal) => {
+                return self.vote(session, &proposal, cached.as_mut()).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    fn apply(
+        &self,
+        session: SessionId,
+        batch: &UpdateBatch,
+        cached: &mut Option<CachedReplica>,
+    ) -> Result<(), DeclineReason> {
+        let UpdateBatch { base_version, updates } = batch;
+        let mut entry = cached
+            .take_if(|cached| cached.version == *base_version)
+            .ok_or(DeclineReason::NoReplica)?;
+        let applied = match self.environment.has_seeded_bug(SeededBug::MergesAdditions) {
+            true => entry.replica.apply(&Update::merged(updates.clone())),
+            false => updates.iter().try_for_each(|update| entry.replica.apply(update)),
+        };
+        applied.map_err(|_| self.report_mismatch(session, *base_version))?;
+        entry.version.0 = base_version.0.saturating_add(updates.len() as u64);
+        *cached = Some(entry);
+        Ok(())
+    }
+
+    fn vote(
+        &mut self,
+        session: SessionId,
+        proposal: &Proposal,
+        mut cached: Option<&mut CachedReplica>,
+    ) -> Result<Vote, DeclineReason> {
+        let statement = &proposal.statement;
+        let proposed = self.validate_proposal(session, proposal)?;
+        if let Some((cached, proposed)) = cached.as_mut().zip(proposed.as_ref()) {
+            let previous = cached.proposed.replace(proposed.clone());
+            let own =
+                previous.filter(|previous| previous.signed.validator == proposed.signed.validator);
+            self.evidence.check_contradiction(proposed, own.as_slice());
+        }
+        if !self.signer.ledger().allows(statement)
+            && !self.environment.has_seeded_bug(SeededBug::SkipsLedger)
+        {
+            return Err(DeclineReason::Superseded);
+        }
+        let vote = self.signer.vote(self.evaluate(proposal, cached)?, statement.clone());
+        let recorded =
+            self.signer.ledger().record(statement, self.environment.clock.wall(), self.retention);
+        recorded.map_err(|error| self.report_ledger_failure(&error))?;
+        proposed.inspect(|proposed| {
+            self.evidence.check_contradiction(proposed, std::slice::from_ref(&vote))
+        });
+        Ok(vote)
+    }
+
+    /// Makes sure that a proposal fits together. Gives the vote of its proposer, if it has one.
+    fn validate_proposal(
+        &self,
+        session: SessionId,
+        proposal: &Proposal,
+    ) -> Result<Option<Vote>, DeclineReason> {
+        let Proposal { statement, x, proposer, .. } = proposal;
+        let proposed = proposer.clone().map(|signed| Vote {
+            stance: VoteKind::Proposed,
+            statement: statement.clone(),
+            signed,
+        });
+        let is_valid = statement.session_id == session
+            && statement.validators_digest == self.validators.digest()
+            && statement.nonce.chars().count() <= MAX_NONCE_CHARS
+            && statement.residual_norm_bound.is_finite()
+            && statement.relative_residual_bound.is_finite()
+            && statement.unknowns == x.len() as u64
+            && statement.solution_digest == vector_digest(x)
+            && proposed.iter().all(|vote| vote.has_valid_signature(&self.validators));
+        if is_valid { Ok(proposed) } else { Err(DeclineReason::Malformed) }
+    }
+
+    /// What the copy says of a proposal. O(nnz).
+    fn evaluate(
+        &self,
+        proposal: &Proposal,
+        cached: Option<&mut CachedReplica>,
+    ) -> Result<VoteKind, DeclineReason> {
+        let Proposal { statement, x, replica_bytes, .. } = proposal;
+        if self.environment.has_seeded_bug(SeededBug::SignsWithoutChecking) {
+            return Ok(VoteKind::Confirmed);
+        }
+        let Some(CachedReplica { replica, .. }) =
+            cached.filter(|cached| cached.version == statement.system_version)
+        else {
+            let fits = replica_bytes.saturating_add(OVERHEAD_BYTES) <= self.max_bytes;
+            return Err(if fits { DeclineReason::NoReplica } else { DeclineReason::OutOfMemory });
+        };
+        if [matrix_digest(replica.matrix()), vector_digest(replica.rhs())]
+            != statement.system_digests()
+        {
+            return Err(self.report_mismatch(statement.session_id, statement.system_version));
+        }
+        let is_valid =
+            x.len() == replica.rhs().len() && statement.covers(replica.residual_bounds(x));
+        Ok(if is_valid { VoteKind::Confirmed } else { VoteKind::Refuted })
+    }
+
+    fn report_mismatch(&self, session: SessionId, version: SystemVersion) -> DeclineReason {
+        self.environment.recorder.record(Event::ReplicaMismatch { session, version });
+        DeclineReason::NoReplica
+    }
+
+    fn report_ledger_failure(&mut self, error: &dyn ToString) -> DeclineReason {
+        if !std::mem::replace(&mut self.is_failing, true) {
+            self.environment.recorder.record(Event::LedgerFailed { error: error.to_string() });
+        }
+        DeclineReason::LedgerFailed
+    }
+
+    fn remove_replica(&mut self, session: SessionId) -> Option<CachedReplica> {
+        self.replicas.remove(&session).inspect(|cached| self.bytes -= cached.bytes())
+    }
+
+    /// Evicts the copies that were used longest ago, until this one has room.
+    fn insert_replica(&mut self, session: SessionId, cached: CachedReplica) {
+        while self.bytes + cached.bytes() > self.max_bytes
+            && let Some((&oldest, _)) =
+                self.replicas.iter().min_by_key(|(_, cached)| cached.last_used)
+        {
+            self.remove_replica(oldest);
+        }
+        self.bytes += cached.bytes();
+        self.replicas
+            .insert(session, CachedReplica { last_used: self.environment.clock.now(), ..cached });
+    }
+}
+
+impl CachedReplica {
+    fn bytes(&self) -> u64 {
+        self.replica.memory_bytes() + OVERHEAD_BYTES
+    }
+}
+
+impl Actor for Validator {
+    type Context = Context<Self>;
+}
+
+impl Handler<ValidatorCall> for Validator {
+    type Result = ();
+
+    fn handle(
+        &mut self,
+        ValidatorCall { session, request, reply }: ValidatorCall,
+        ctx: &mut Self::Context,
+    ) {
+        if reply.is_closed() {
+            return;
+        }
+        let mut cached = self.remove_replica(session);
+        let result = self.execute(session, request, &mut cached);
+        if let Some(cached) = cached.filter(|cached| cached.bytes() <= self.max_bytes) {
+            self.insert_replica(session, cached);
+        }
+        match result {
+            Ok(Some(vote)) => {
+                if self.uncommitted.is_empty() {
+                    ctx.address().do_send(Commit);
+                }
+                self.uncommitted.push((vote, reply));
+            }
+            // Who has gone by now needs no answer.
+            Ok(None) => drop(reply.send(ValidatorReply::Done)),
+            Err(reason) => drop(reply.send(ValidatorReply::Declined(reason))),
+        }
+    }
+}
+
+impl Handler<Commit> for Validator {
+    type Result = ();
+
+    fn handle(&mut self, _: Commit, _: &mut Self::Context) {
+        let committed = self.signer.ledger().commit();
+        let committed = committed.map_err(|error| self.report_ledger_failure(&error));
+        self.is_failing = committed.is_err();
+        for (vote, reply) in self.uncommitted.drain(..) {
+            drop(reply.send(committed.map_or_else(ValidatorReply::Declined, |()| {
+                ValidatorReply::Voted(Box::new(vote))
+            })));
+        }
+    }
+}

@@ -1,0 +1,43 @@
+# After cut of node-1 at 701 ms for 612.732 ms, then store down of node-2 at 704.9 ms for 395.702 ms, then store loses all of node-1 at 756 ms, acknowledged-updates-survive does not hold for client/wind/costs: the session is gone with 12 updates that were said to be kept. An update that was acknowledged as kept is in every later state, whatever ends. It takes 3 of 8 faults and 1 of 3 clients (wind).
+name: any node answers for any session
+time_limit: 10 s
+nodes: 3
+node:
+  picoseconds_per_nonzero: 100000
+  store:
+    durability: sync
+    latency: 500 us
+    lease: 300 ms
+  workers: 1
+sessions:
+- name: wind
+  node: 2
+  system:
+    kind: convection_diffusion
+    side: 4
+    peclet: 10.0
+  method: hybrid
+  client:
+    pause: 30 ms
+    reconnects_after: 5 ms
+    sender_node: 0
+  costs:
+    starts_at: 5 ms
+    every: 200 ms
+    updates: 12
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    burst: 3
+faults:
+- node: 1
+  at: 701 ms
+  kind: cut
+  duration: 612.732 ms
+- node: 2
+  at: 704.9 ms
+  kind: store_down
+  duration: 395.702 ms
+- node: 1
+  at: 756 ms
+  kind: store_loses_all

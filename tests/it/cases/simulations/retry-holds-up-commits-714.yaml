@@ -1,0 +1,69 @@
+# After slow link at 13 ms for 300 us, then store down at 31 ms for 49.416 ms, then torn record at 60 ms, then worker panic at 98 ms, latency-is-bounded does not hold for client/dominant/costs: update 6 was answered after 460.964554ms in which all was well. Without faults, updates and states come within the times that are promised. It takes 4 of 5 faults and 3 of 4 clients (grid, dominant, wind).
+name: mixed faults
+time_limit: 10 s
+node:
+  picoseconds_per_nonzero: 50000
+  store:
+    durability: interval
+    latency: 500 us
+    lease: 3 s
+sessions:
+- name: grid
+  system:
+    kind: resistor_grid
+    side: 8
+  method: hybrid
+  client:
+    reconnects_after: 5 ms
+  costs:
+    starts_at: 1 ms
+    every: 2 ms
+    updates: 1
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    randomized: true
+- name: dominant
+  system:
+    kind: diagonally_dominant
+    unknowns: 120
+    nonzeros: 600
+  method: hybrid
+  client:
+    opens_at: 2 ms
+    reconnects_after: 20 ms
+  costs:
+    starts_at: 3 ms
+    every: 5 ms
+    updates: 10
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    randomized: true
+- name: wind
+  system:
+    kind: convection_diffusion
+    side: 10
+    peclet: 10.0
+  method: hybrid
+  client:
+    reconnects_after: 1 ms
+  costs:
+    starts_at: 5 ms
+    every: 1 ms
+    updates: 16
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    randomized: true
+faults:
+- at: 13 ms
+  kind: slow_link
+  duration: 300 us
+- at: 31 ms
+  kind: store_down
+  duration: 49.416 ms
+- at: 60 ms
+  kind: torn_record
+- at: 98 ms
+  kind: worker_panic

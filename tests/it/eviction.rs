@@ -1,0 +1,389 @@
+//! Sessions that rest give way to others and come back from the store when they are wanted; those that
+//! nobody wants end.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use tempfile::TempDir;
+use weir::ids::{FrameSequence, NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
+use weir::node::{NewSession, Node, NodeError};
+use weir::policy::admission::Overload;
+use weir::policy::durability::Durability;
+use weir::protocol::frame::{EndReason, Frame, FrameBody};
+use weir::protocol::status::SessionState;
+use weir::protocol::stream_options::StreamOptions;
+use weir::runtime::clock::Clock;
+use weir::runtime::config::NodeConfig;
+use weir::runtime::moment::Moment;
+use weir::runtime::storage::Storage;
+use weir::session::messages::{OpenError, SessionError};
+use weir::session::solve::{SourcedUpdate, UpdateVerdict};
+use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
+use weir_solver::{Change, Options, Solver, Update, gallery};
+
+use crate::support::SharedStorage;
+
+fn system(order: usize, seed: u64) -> LinearSystem {
+    gallery::diagonally_dominant(order, 5 * order, seed).unwrap()
+}
+
+fn live_session(system: LinearSystem) -> NewSession {
+    let analysis = Analysis::new(&system);
+    let solver =
+        Solver::with_analysis(system, analysis, None, Options::default(), Mode::Live).unwrap();
+    NewSession {
+        solver: Box::new(solver),
+        stream: StreamOptions { live: true, ..StreamOptions::default() },
+        warnings: vec![],
+        subscriber: None,
+    }
+}
+
+fn config() -> NodeConfig {
+    NodeConfig {
+        evictable_after: Duration::from_millis(1),
+        durability: Durability::Sync,
+        ..NodeConfig::for_cores(2)
+    }
+}
+
+fn launch_node(config: &NodeConfig, storage: &SharedStorage) -> Node {
+    Node::launch_with(config, NodeId::default(), Some(Box::new(storage.clone())), None, None, None)
+}
+
+/// A node that holds two sessions, and where it keeps others.
+fn node_with_two_slots() -> (TempDir, SharedStorage, Node) {
+    let directory = tempfile::tempdir().unwrap();
+    let storage = SharedStorage::in_folder(directory.path());
+    let node = launch_node(&NodeConfig { max_running_sessions: 2, ..config() }, &storage);
+    (directory, storage, node)
+}
+
+async fn poll_until<T>(mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+    loop {
+        if let Some(value) = poll().await {
+            return value;
+        }
+        actix_web::rt::task::yield_now().await;
+    }
+}
+
+async fn open_and_wait(node: &Node, request: NewSession) -> SessionId {
+    let session = node.open(request).await.unwrap().session;
+    poll_until(async || (session_state(node, session).await == SessionState::Live).then_some(()))
+        .await;
+    session
+}
+
+async fn session_state(node: &Node, session: SessionId) -> SessionState {
+    node.status(session).await.unwrap().state
+}
+
+/// Opens small sessions until that one has given way. How soon it counts as resting depends on the machine.
+async fn force_eviction(node: &Node, session: SessionId) -> Vec<SessionId> {
+    let mut opened = vec![];
+    poll_until(async || {
+        // A refusal means that nobody rests yet.
+        if let Ok(result) = node.open(live_session(system(50, 9))).await {
+            opened.push(result.session);
+        }
+        (session_state(node, session).await == SessionState::Evicted).then_some(())
+    })
+    .await;
+    opened
+}
+
+fn add_cost(row: usize, amount: f64, sequence: u64) -> SourcedUpdate {
+    let mut update = Update::default();
+    update.edit_rhs(row, Change::Add(amount), None);
+    let key = UpdateKey::Sequence(sequence);
+    SourcedUpdate::new(update, Some(UpdateSource { node: "meter".to_owned(), key, sent_at: None }))
+}
+
+async fn read_to_end(mut frames: FrameReceiver) -> Vec<Frame> {
+    let mut received = Vec::new();
+    while let Some(batch) = frames.next().await {
+        received.extend(batch.frames().map(|frame| Frame::clone(frame)));
+    }
+    received
+}
+
+/// What a listener is told until it has had a frame of this kind.
+async fn kinds_until(frames: &mut FrameReceiver, last: &str) -> Vec<&'static str> {
+    let mut kinds = vec![];
+    while !kinds.contains(&last) {
+        let batch = frames.next().await.unwrap();
+        kinds.extend(batch.frames().map(|frame| frame.body.type_name()));
+    }
+    kinds
+}
+
+/// `b − A x` of what a node says it is, against the system as it was sent and changed.
+async fn assert_solved(node: &Node, session: SessionId, system: &LinearSystem, rhs: &[f64]) {
+    let state = poll_until(async || {
+        let state = node.solution(session).await.unwrap();
+        state.converged.then_some(state)
+    })
+    .await;
+    let norm = |values: &[f64]| values.iter().map(|value| value * value).sum::<f64>().sqrt();
+    let residual: Vec<f64> = (0..system.order())
+        .map(|row| {
+            let (cols, values) = system.rows().row(row);
+            let products = cols.iter().zip(values).map(|(&col, v)| v * state.x[col as usize]);
+            rhs[row] - products.sum::<f64>()
+        })
+        .collect();
+    assert!(norm(&residual) <= 1e-8 * norm(rhs) * (1.0 + 1e-6), "{}", norm(&residual));
+}
+
+#[actix_web::test]
+async fn largest_idle_session_is_evicted_and_restored_on_demand() {
+    let directory = tempfile::tempdir().unwrap();
+    let storage = SharedStorage::in_folder(directory.path());
+    let config = NodeConfig { max_running_sessions: 3, ..config() };
+    let node = launch_node(&config, &storage);
+    let large = system(1_000, 1);
+    let (small, session) = (
+        open_and_wait(&node, live_session(system(100, 2))).await,
+        open_and_wait(&node, live_session(large.clone())).await,
+    );
+    let mut rhs = large.rhs().to_vec();
+    rhs[7] += 2.5;
+    let reply = node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
+    assert!(matches!(reply.verdicts[..], [UpdateVerdict::Accepted { .. }]), "{reply:?}");
+    assert_solved(&node, session, &large, &rhs).await;
+    let third = open_and_wait(&node, live_session(system(50, 9))).await;
+    poll_until(async || (node.health().await.unwrap().idle_sessions == 3).then_some(())).await;
+    let fourth = open_and_wait(&node, live_session(system(60, 9))).await;
+    for resident in [small, third, fourth] {
+        assert_ne!(session_state(&node, resident).await, SessionState::Evicted);
+    }
+    // Its status can be read where it is, and it counts apart.
+    assert_eq!(session_state(&node, session).await, SessionState::Evicted);
+    let status = node.health().await.unwrap();
+    assert_eq!((status.evicted_sessions, status.running_sessions), (1, 3), "{status:?}");
+    let evicted = node.status(session).await.unwrap();
+    assert_eq!((evicted.unknowns, evicted.end_reason), (1_000, None));
+    let listed = node.list(10).await.unwrap().sessions;
+    assert!(listed.iter().any(|status| status.session_id == session));
+
+    // Many want it at once; it comes back once, as it was, and knows what it has accepted.
+    let retries =
+        join_all((0..8).map(|_| node.apply_updates(session, vec![add_cost(7, 2.5, 1)]))).await;
+    for reply in retries {
+        // There may be no room before somebody else rests.
+        let reply = match reply {
+            Err(SessionError::Rejected(_)) => {
+                poll_until(async || {
+                    node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.ok()
+                })
+                .await
+            }
+            reply => reply.unwrap(),
+        };
+        assert!(matches!(reply.verdicts[..], [UpdateVerdict::Duplicate { .. }]), "{reply:?}");
+    }
+    assert_solved(&node, session, &large, &rhs).await;
+}
+
+#[actix_web::test]
+async fn subscriber_resumes_evicted_session_without_gap() {
+    let (_directory, _, node) = node_with_two_slots();
+    let session = open_and_wait(&node, live_session(system(300, 3))).await;
+    force_eviction(&node, session).await;
+    let last = node.status(session).await.unwrap().sequence;
+    let socket = ClientSocket::default();
+    let mut frames =
+        poll_until(async || node.subscribe(session, true, Some(last.next()), &socket).await.ok())
+            .await;
+    // What a newcomer is told of its own comes before anything new.
+    node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
+    let kinds = kinds_until(&mut frames, "costs_accepted").await;
+    assert_eq!(kinds[..2], ["session_opened", "restored"], "{kinds:?}");
+    assert!(!kinds.contains(&"gap"), "{kinds:?}");
+    // Nor does it leave while somebody listens.
+    for _ in 0..20 {
+        let _ = node.open(live_session(system(50, 4))).await;
+    }
+    assert_ne!(session_state(&node, session).await, SessionState::Evicted);
+    drop(frames);
+    force_eviction(&node, session).await;
+    // Who was told more than it has now, is told what it missed.
+    let socket = ClientSocket::default();
+    let mut frames = poll_until(async || {
+        node.subscribe(session, true, Some(FrameSequence(1)), &socket).await.ok()
+    })
+    .await;
+    kinds_until(&mut frames, "gap").await;
+}
+
+#[actix_web::test]
+async fn waiting_read_restores_session_and_prevents_eviction() {
+    let (_directory, _, node) = node_with_two_slots();
+    let session = open_and_wait(&node, live_session(system(300, 3))).await;
+    node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
+    force_eviction(&node, session).await;
+    let (version, timeout) = (SystemVersion(1), Duration::from_secs(60));
+    // There may be no room before somebody else rests.
+    let result =
+        poll_until(async || node.read_solved(session, version, timeout, None).await.ok()).await;
+    assert!(result.solves(Some(version)) && result.solves(None), "{:?}", result.status);
+    // Nor does it leave while somebody waits for what is still to come.
+    let next_version = SystemVersion(result.status.system_version.0 + 1);
+    let others = async {
+        for _ in 0..20 {
+            let _ = node.open(live_session(system(50, 4))).await;
+        }
+        assert_ne!(session_state(&node, session).await, SessionState::Evicted);
+        node.apply_updates(session, vec![add_cost(7, 2.5, 2)]).await.unwrap();
+    };
+    let (result, ()) = join(node.read_solved(session, next_version, timeout, None), others).await;
+    assert!(result.unwrap().solves(Some(next_version)));
+}
+
+#[actix_web::test]
+async fn evicted_session_can_be_deleted() {
+    let (_directory, storage, node) = node_with_two_slots();
+    let session = open_and_wait(&node, live_session(system(300, 3))).await;
+    force_eviction(&node, session).await;
+    node.delete(session).await.unwrap();
+    assert_eq!(node.status(session).await, Err(NodeError::UnknownSession(session)));
+    assert_eq!(node.delete(session).await, Err(NodeError::UnknownSession(session)));
+    node.drain().await;
+    assert!(!storage.clone().sessions().unwrap().contains(&session));
+}
+
+#[actix_web::test]
+async fn session_that_expires_while_evicted_is_not_restored() {
+    let directory = tempfile::tempdir().unwrap();
+    let storage = SharedStorage::in_folder(directory.path());
+    let max_duration = Duration::from_secs(2);
+    let config =
+        NodeConfig { max_running_sessions: 2, max_session_duration: max_duration, ..config() };
+    let node = launch_node(&config, &storage);
+    let session = open_and_wait(&node, live_session(system(300, 3))).await;
+    let clock = Clock::system();
+    let others = force_eviction(&node, session).await;
+    poll_until(async || (clock.now().since(Moment::default()) > max_duration).then_some(())).await;
+    // They leave room for it.
+    for other in others {
+        let _ = node.delete(other).await;
+    }
+    assert_eq!(node.solution(session).await.unwrap_err(), NodeError::UnknownSession(session));
+    node.drain().await;
+    assert!(!storage.clone().sessions().unwrap().contains(&session));
+}
+
+#[actix_web::test]
+async fn startup_leaves_sessions_evicted_beyond_capacity() {
+    let directory = tempfile::tempdir().unwrap();
+    let storage = SharedStorage::in_folder(directory.path());
+    let before = launch_node(&config(), &storage);
+    let mut sessions = vec![];
+    for seed in 0..4 {
+        sessions.push(open_and_wait(&before, live_session(system(60, seed))).await);
+    }
+    before.drain().await;
+    // Nobody gives way to anybody.
+    let evictable_after = Duration::from_secs(3_600);
+    let config = NodeConfig { max_running_sessions: 2, evictable_after, ..config() };
+    let after = launch_node(&config, &storage);
+    let restored = after.restore().await.unwrap();
+    assert_eq!((restored.restored, restored.evicted), (2, 2), "{restored:?}");
+    let is_resident = async |session| after.solution(session).await.is_ok();
+    let mut resident = vec![];
+    for &session in &sessions {
+        resident.extend(is_resident(session).await.then_some(session));
+    }
+    assert_eq!(resident.len(), 2);
+    for &session in &resident {
+        after.delete(session).await.unwrap();
+    }
+    for session in sessions.into_iter().filter(|session| !resident.contains(session)) {
+        poll_until(async || is_resident(session).await.then_some(())).await;
+    }
+}
+
+#[actix_web::test]
+async fn session_is_restored_once_store_recovers() {
+    let directory = tempfile::tempdir().unwrap();
+    let storage = SharedStorage::in_folder(directory.path());
+    let before = launch_node(&config(), &storage);
+    let session = open_and_wait(&before, live_session(system(60, 1))).await;
+    before.drain().await;
+    storage.is_full.store(true, Ordering::Relaxed);
+    let after = launch_node(&config(), &storage);
+    let restored = after.restore().await.unwrap();
+    assert_eq!((restored.restored, restored.evicted), (0, 1), "{restored:?}");
+    let error = after.solution(session).await.unwrap_err();
+    assert!(matches!(error, NodeError::Store(_)), "{error}");
+    let error = after.apply_updates(session, vec![add_cost(0, 1.0, 1)]).await.unwrap_err();
+    assert_eq!(error, SessionError::StoreUnavailable);
+    storage.is_full.store(false, Ordering::Relaxed);
+    assert_eq!(after.solution(session).await.unwrap().x.len(), 60);
+}
+
+#[actix_web::test]
+async fn sessions_are_not_evicted_without_a_store() {
+    // Without a store there is nowhere to go.
+    let config = NodeConfig { max_running_sessions: 1, ..config() };
+    let node = Node::launch(&config, NodeId::default());
+    let session = open_and_wait(&node, live_session(system(100, 1))).await;
+    for _ in 0..50 {
+        let error = node.open(live_session(system(50, 2))).await.unwrap_err();
+        let expected = OpenError::Overloaded(Overload::Sessions { limit: 1 });
+        assert_eq!(error, NodeError::Rejected(expected));
+    }
+    // It is here, whether or not it has a look at itself just now.
+    poll_until(async || (session_state(&node, session).await == SessionState::Live).then_some(()))
+        .await;
+}
+
+#[actix_web::test]
+async fn idle_timeout_ends_session_and_deletes_it_from_store() {
+    let directory = tempfile::tempdir().unwrap();
+    let storage = SharedStorage::in_folder(directory.path());
+    let config = NodeConfig { session_idle_timeout: Duration::from_millis(20), ..config() };
+    let node = launch_node(&config, &storage);
+    let request =
+        NewSession { subscriber: Some(ClientSocket::default()), ..live_session(system(50, 1)) };
+    let subscribed = node.open(request).await.unwrap();
+    let session = node.open(live_session(system(50, 2))).await.unwrap().session;
+    poll_until(async || (session_state(&node, session).await == SessionState::Ended).then_some(()))
+        .await;
+    let ended = node.status(session).await.unwrap();
+    assert_eq!(ended.end_reason, Some(EndReason::Idle));
+    // What it came to can be read, as of every session that has ended.
+    assert!(node.solution(session).await.unwrap().converged);
+    // One that somebody listens to is wanted.
+    assert_eq!(node.status(subscribed.session).await.unwrap().end_reason, None);
+    node.delete(subscribed.session).await.unwrap();
+    let frames = read_to_end(subscribed.frames.unwrap()).await;
+    assert!(matches!(&frames.last().unwrap().body,
+        FrameBody::End(end) if end.reason == EndReason::Deleted));
+    node.drain().await;
+    assert_eq!(storage.clone().sessions().unwrap(), []);
+}
+
+#[actix_web::test]
+async fn stream_limit_covers_opens_and_subscriptions() {
+    let config = NodeConfig { max_streams: 2, ..NodeConfig::for_cores(2) };
+    let node = Node::launch(&config, NodeId::default());
+    let session = open_and_wait(&node, live_session(system(50, 1))).await;
+    let socket = ClientSocket::default();
+    let subscribe = async || node.subscribe(session, false, None, &socket).await;
+    let first = subscribe().await.unwrap();
+    let _second = subscribe().await.unwrap();
+    let full = NodeError::Rejected(OpenError::Overloaded(Overload::Streams { limit: 2 }));
+    assert_eq!(subscribe().await.unwrap_err(), full);
+    let request = NewSession { subscriber: Some(socket.clone()), ..live_session(system(50, 2)) };
+    assert_eq!(node.open(request).await.unwrap_err(), full);
+    // Nothing was opened for it, and a session that nobody follows needs no place.
+    assert_eq!(node.health().await.unwrap().running_sessions, 1);
+    assert!(node.open(live_session(system(50, 2))).await.is_ok());
+    drop(first);
+    assert!(subscribe().await.is_ok());
+}

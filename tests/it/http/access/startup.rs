@@ -1,0 +1,61 @@
+//! How a server starts that others can reach, and what it remembers of whose sessions it had.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
+use crate::http::client::request;
+use crate::http::process::Process;
+use crate::http::systems::poisson;
+
+#[test]
+fn public_address_requires_access_config() {
+    let serve = |args: &[&str], key: Option<&str>| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        command.args(["serve", "--bind", "0.0.0.0:0", "--store", "none"]).args(args);
+        let output = command.envs(key.map(|key| ("WEIR_KEY", key))).output().unwrap();
+        (output.status.code(), String::from_utf8(output.stderr).unwrap())
+    };
+    for (args, key, expected) in [
+        (&[][..], None, "weir key --name me --permissions admin --add access.yaml"),
+        (&[], Some("secret"), "WEIR_KEY has fewer than 20 characters"),
+        (&["--access", "nowhere.yaml"], None, "nowhere.yaml does not say who may use the server"),
+    ] {
+        let (code, stderr) = serve(args, key);
+        assert_eq!(code, Some(2), "{stderr}");
+        assert!(stderr.contains(expected), "{stderr}");
+    }
+    let wildcard = "0.0.0.0:0".parse().unwrap();
+    let open = Process::start_at(wildcard, &["--store", "none", "--no-auth"]);
+    let loopback = ([127, 0, 0, 1], open.address.port()).into();
+    assert_eq!(request(loopback, "GET /api/v1/status", &[], b"").status, 200);
+}
+
+#[test]
+fn sessions_keep_their_tenant_after_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let [access, store] = ["access.yaml", "store"].map(|name| dir.path().join(name));
+    let [anna, eve] = ["grid", "heat"].map(|tenant| ApiKey::new("a", tenant, "solve"));
+    fs::write(&access, access_yaml(&[&anna, &eve], UNLIMITED)).unwrap();
+    let args = ["--access", access.to_str().unwrap(), "--store", store.to_str().unwrap()];
+    let args = [&args[..], &["--durability", "sync"]].concat();
+    let send = |server: &Process, request_line: &str, key: &ApiKey, body: &str| {
+        let (bearer, json) = (key.header(), ("content-type", "application/json"));
+        request(server.address, request_line, &[("authorization", &bearer), json], body.as_bytes())
+    };
+    let mut server = Process::start(&args);
+    let body = poisson(6, "hybrid", json!({ "live": true }));
+    let opened = send(&server, "POST /api/v1/sessions", &anna, &body).json();
+    let path = format!("/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());
+    server.kill();
+    let server = Process::start(&args);
+    for method in ["GET", "DELETE"] {
+        assert_eq!(send(&server, &format!("{method} {path}"), &eve, "").status, 404);
+    }
+    let listed = |key| send(&server, "GET /api/v1/status", key, "").json()["sessions"].clone();
+    assert_eq!(listed(&eve), json!([]));
+    assert_eq!(listed(&anna)[0]["tenant"], "grid");
+    assert_eq!(send(&server, &format!("GET {path}"), &anna, "").status, 200);
+}

@@ -1,0 +1,113 @@
+//! Files and arrays as they are, over HTTP: what the command line reads, a server reads, too.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::files::{case_path, gzip};
+use crate::http::client::{Response, get, post_json, request};
+use crate::http::server::TestServer;
+use crate::numpy::with_declared_size;
+
+const SOLVE: &str = "POST /api/v1/solve-stream?max_x_partial_entries=all";
+
+fn post_file(server: &TestServer, body: &[u8]) -> Response {
+    request(server.address, SOLVE, &[("content-type", "text/x-matrix-market")], body)
+}
+
+fn check_solved(response: Response, expected: &[f64]) {
+    let frames: Vec<Value> = response.frames().collect();
+    assert_eq!(frames.last().unwrap()["reason"], "converged", "{frames:?}");
+    let x = frames.iter().rev().find_map(|frame| frame["x"].as_array()).expect("x is told");
+    let x: Vec<f64> = x.iter().map(|value| value.as_f64().unwrap()).collect();
+    assert_eq!(x.len(), expected.len());
+    assert!(
+        x.iter().zip(expected).all(|(found, expected)| (found - expected).abs() < 1e-7),
+        "{x:?}"
+    );
+}
+
+#[test]
+fn unsorted_csr_rows_are_accepted() {
+    let server = TestServer::start();
+    let unsorted = fs::read_to_string(case_path("unsorted-csr.json")).unwrap();
+    check_solved(post_json(server.address, "/api/v1/solve-stream", &unsorted), &[1.0, 1.0]);
+    // `D @ E` of SciPy 1.17, whose rows come unsorted; the vector is the product with [1, 2, 3].
+    let product = r#"{"matrix": {"rows": 3, "cols": 3, "data": {"row_pointers": [0, 3, 4, 7],
+        "col_indices": [2, 1, 0, 1, 2, 1, 0], "values": [1, 4, 7, 3, 4, 2, 21]}}, "vector": [18, 6, 37]}"#;
+    check_solved(post_json(server.address, "/api/v1/solve-stream", product), &[1.0, 2.0, 3.0]);
+}
+
+#[test]
+fn harwell_boeing_fortran_and_gzip_files_are_read() {
+    let server = TestServer::start();
+    let springs = fs::read(case_path("harwell-boeing.mtx")).unwrap();
+    check_solved(post_file(&server, &springs), &[1.5, 2.0, 1.5]);
+    let exponents = fs::read(case_path("fortran-exponent.mtx")).unwrap();
+    check_solved(post_file(&server, &exponents), &[1.0, 4.0]);
+    // Sent as it is, without a word about its compression.
+    check_solved(post_file(&server, &gzip(&exponents)), &[1.0, 4.0]);
+}
+
+#[test]
+fn inconsistent_files_are_rejected_with_the_cause() {
+    let server = TestServer::start();
+    for (name, cause) in [("pattern-with-values.mtx", "`4`"), ("two-sizes.mtx", "`3 2`")] {
+        let response = post_file(&server, &fs::read(case_path(name)).unwrap());
+        assert_eq!(response.status, 400);
+        let problem = response.json();
+        assert_eq!(problem["type"], "/problems/malformed-body");
+        assert!(problem["detail"].as_str().unwrap().contains(cause), "{problem}");
+    }
+}
+
+/// A form with these parts.
+fn post_form(server: &TestServer, path: &str, parts: &[(&str, &[u8])]) -> Response {
+    let mut body = vec![];
+    for (name, content) in parts {
+        let head = format!("--part\r\ncontent-disposition: form-data; name=\"{name}\"\r\n\r\n");
+        body.extend_from_slice(head.as_bytes());
+        body.extend_from_slice(content);
+        body.extend_from_slice(b"\r\n");
+    }
+    body.extend_from_slice(b"--part--\r\n");
+    let headers = [("content-type", "multipart/form-data; boundary=part")];
+    request(server.address, path, &headers, &body)
+}
+
+#[test]
+fn numpy_files_are_accepted_as_systems_and_updates() {
+    let server = TestServer::start();
+    let file = |name: &str| fs::read(case_path("numpy").join(name)).unwrap();
+    let (matrix, vector) = (file("csr.npz"), file("b.npy"));
+    let parts = [("matrix", &matrix[..]), ("vector", &vector)];
+    check_solved(post_form(&server, SOLVE, &parts), &[1.0, 2.0, 3.0, 4.0]);
+    let opened = post_form(&server, "POST /api/v1/sessions?live=true&wait_ms=10000", &parts);
+    let session = format!("/api/v1/sessions/{}", opened.json()["session_id"].as_str().unwrap());
+    // Adds 1 to b[0], sets b[3] to 8 and A[2, 1] to -1. Sent again, it counts once.
+    let costs = format!("POST {session}/costs?source_node=meter&sequence=1&wait_ms=10000");
+    let headers = [("content-type", "application/x-npz")];
+    for status in ["accepted", "duplicate"] {
+        let response = request(server.address, &costs, &headers, &file("changes.npz")).json();
+        assert_eq!(response["status"], status, "{response}");
+    }
+    let solution = get(server.address, &format!("{session}/solution")).json();
+    // By `numpy.linalg.solve`.
+    let expected = [1.2057416267942584, 1.8229665071770333, 2.0861244019138754, 2.5215311004784686];
+    let x = solution["x"].as_array().unwrap().iter().map(|value| value.as_f64().unwrap());
+    assert!(x.zip(expected).all(|(found, expected)| (found - expected).abs() < 1e-7), "{solution}");
+    let rejected = request(server.address, &format!("POST {session}/costs"), &headers, &matrix);
+    let (status, problem) = (rejected.status, rejected.json());
+    assert_eq!((status, &problem["errors"][0]["pointer"]), (422, &"/_is_array".into()));
+}
+
+#[test]
+fn archive_cannot_inflate_beyond_the_body_limit() {
+    let server = TestServer::with_config(|http, _| http.max_body_bytes = 1 << 20);
+    let bomb = with_declared_size(fs::read(case_path("numpy").join("csr.npz")).unwrap(), 1 << 30);
+    let response = post_form(&server, SOLVE, &[("matrix", &bomb)]);
+    assert_eq!(response.status, 413);
+    // What claims little and holds much is stopped where its claim ends.
+    let understated = with_declared_size(fs::read(case_path("numpy").join("csr.npz")).unwrap(), 10);
+    assert_eq!(post_form(&server, SOLVE, &[("matrix", &understated)]).status, 400);
+}

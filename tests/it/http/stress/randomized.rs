@@ -1,0 +1,445 @@
+//! Sessions under drawn changes, kills, restarts and bytes that mean nothing, in a house that is too small for them,
+//! while their client keeps its own account of `A` and `b`.
+//!
+//! `STRESS_SEEDS=1..1000 cargo nextest run stress` plays as many seeds as one likes; with `--success-output final` it
+//! tells how much of everything there was.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use weir::runtime::clock::Clock;
+
+use crate::http::client::{get, post_json, request, try_post_json};
+use crate::http::process::Process;
+use crate::http::stress::limit_file_size;
+use crate::support::{Dense, TestRng, dense_solution};
+use crate::sweep::sample_or_full;
+
+const ORDER: usize = 5;
+const STEPS: usize = 60;
+const SESSIONS: usize = 4;
+/// Nobody waits longer for a session to come back.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A session as its client knows it.
+struct SessionModel {
+    /// Its address.
+    session: String,
+    matrix: Dense,
+    rhs: Vec<f64>,
+    /// Changes sent, which number them.
+    sent: u64,
+}
+
+/// A change as it is sent, and what comes of it: the system with it, or the status that refuses it.
+struct TestUpdate {
+    body: Value,
+    outcome: Result<(Dense, Vec<f64>), u64>,
+}
+
+/// What happens while a change is sent.
+#[derive(Clone, Copy, PartialEq)]
+enum Fault {
+    None,
+    /// The server is killed.
+    Kill,
+    /// It is told to stop.
+    Stop,
+    /// No file may grow.
+    FullDisk,
+}
+
+struct StressTest {
+    rng: TestRng,
+    store: PathBuf,
+    server: Process,
+    models: Vec<SessionModel>,
+    clock: Clock,
+    /// Since when a session may have to be kept again.
+    disk_was_full: bool,
+    /// How much of everything there was.
+    counts: Counts,
+}
+
+type Counts = BTreeMap<&'static str, u64>;
+
+/// Of every size that a system may hold, and larger.
+fn random_value(rng: &mut TestRng) -> f64 {
+    match rng.below(16) {
+        0 | 1 => 0.0,
+        2 => 1e-200,
+        3 => 1e30,
+        4 => -1e30,
+        5 => 1e31,
+        _ => rng.eighths() * [-1.0, 1.0][rng.below(2)],
+    }
+}
+
+impl SessionModel {
+    fn open(address: SocketAddr, rng: &mut TestRng) -> Option<Self> {
+        let mut matrix = vec![vec![0.0; ORDER]; ORDER];
+        for (row, entries) in matrix.iter_mut().enumerate() {
+            entries[(row + 1) % ORDER] = rng.number();
+            entries[row] = 2.0 + rng.eighths();
+        }
+        let rhs: Vec<f64> = (0..ORDER).map(|_| rng.eighths()).collect();
+        let system = json!({"matrix": matrix, "vector": rhs, "options": {"live": true}});
+        let opened = post_json(address, "/api/v1/sessions", &system.to_string());
+        match opened.status {
+            201 => {
+                Some(Self { session: opened.header("location")?.to_owned(), matrix, rhs, sent: 0 })
+            }
+            // Nobody rests yet.
+            503 | 429 => None,
+            status => panic!("{status} to a new session"),
+        }
+    }
+
+    /// One to three edits of different places.
+    fn random_update(&self, rng: &mut TestRng) -> TestUpdate {
+        let (mut matrix, mut rhs) = (self.matrix.clone(), self.rhs.clone());
+        let (mut entries, mut rhs_updates, mut rows, mut values) = (vec![], vec![], vec![], vec![]);
+        let (mut stale, mut too_large) = (0, 0);
+        let positions: BTreeSet<usize> =
+            (0..1 + rng.below(3)).map(|_| rng.below(ORDER * (ORDER + 1))).collect();
+        for position in positions {
+            let (row, col) = (position % ORDER, position / ORDER);
+            let new = random_value(rng);
+            let current = if col == ORDER { &mut rhs[row] } else { &mut matrix[row][col] };
+            if col == ORDER && rng.below(2) == 0 {
+                *current += new;
+                too_large += usize::from(current.abs() > 1e30);
+                rows.push(row);
+                values.push(new);
+                continue;
+            }
+            let old = match rng.below(8) {
+                0 => Some(*current),
+                1 => Some(if *current == 7.5 { 1.5 } else { 7.5 }),
+                _ => None,
+            };
+            match old {
+                Some(old) if old != *current => stale += 1,
+                _ => too_large += usize::from(new.abs() > 1e30),
+            }
+            *current = new;
+            match col {
+                ORDER => {
+                    rhs_updates.push(json!({"index": row, "new_value": new, "old_value": old}))
+                }
+                _ => entries
+                    .push(json!({"row": row, "col": col, "new_value": new, "old_value": old})),
+            }
+        }
+        let body = json!({
+            "delta_costs": {"indices": rows, "values": values},
+            "rhs_updates": rhs_updates,
+            "matrix_updates": entries,
+        });
+        let outcome = match (stale, too_large) {
+            (0, 0) => Ok((matrix, rhs)),
+            (_, 0) => Err(409),
+            _ => Err(422),
+        };
+        TestUpdate { body, outcome }
+    }
+
+    /// Sets everything to what it is, if that is what it was: refused unless the account is right.
+    fn audit_update(&self) -> TestUpdate {
+        self.replacement(&self.matrix, &self.rhs)
+    }
+
+    fn replacement(&self, matrix: &Dense, rhs: &[f64]) -> TestUpdate {
+        let changes = matrix.iter().flatten().zip(self.matrix.iter().flatten()).enumerate();
+        let entries = changes.map(|(index, (new, old))| {
+            json!({"row": index / ORDER, "col": index % ORDER, "new_value": new, "old_value": old})
+        });
+        let entries: Vec<Value> = entries.collect();
+        let rhs_updates = rhs.iter().zip(&self.rhs).enumerate();
+        let rhs_updates = rhs_updates
+            .map(|(row, (new, old))| json!({"index": row, "new_value": new, "old_value": old}));
+        let rhs_updates: Vec<Value> = rhs_updates.collect();
+        let body = json!({"rhs_updates": rhs_updates, "matrix_updates": entries});
+        TestUpdate { body, outcome: Ok((matrix.clone(), rhs.to_vec())) }
+    }
+}
+
+/// A house that is too small for all sessions.
+fn start(store: &Path) -> Process {
+    let store = store.to_str().unwrap();
+    let [capacity, eviction] = [["--max-sessions", "2"], ["--evictable-after", "100ms"]];
+    let persistence = ["--store", store, "--durability", "sync"];
+    Process::start(&[&persistence[..], &capacity, &eviction].concat())
+}
+
+impl StressTest {
+    fn new(seed: u64, store: PathBuf) -> Self {
+        let mut test = Self {
+            rng: TestRng::seeded(seed),
+            server: start(&store),
+            store,
+            models: vec![],
+            clock: Clock::system(),
+            disk_was_full: false,
+            counts: Counts::new(),
+        };
+        test.open_missing();
+        test
+    }
+
+    fn count(&mut self, label: &'static str) {
+        *self.counts.entry(label).or_default() += 1;
+    }
+
+    fn restart(&mut self) {
+        self.server = start(&self.store);
+    }
+
+    fn maybe_kill(&mut self) {
+        if self.rng.below(2) == 0 {
+            self.server.kill();
+            self.restart();
+        }
+    }
+
+    fn open_missing(&mut self) {
+        while self.models.len() < SESSIONS {
+            self.models.extend(SessionModel::open(self.server.address, &mut self.rng));
+        }
+    }
+
+    /// Sends a change until it is answered, whatever happens to the server meanwhile, and checks what comes of it.
+    fn send(&mut self, index: usize, update: TestUpdate, fault: Fault) {
+        let TestUpdate { mut body, outcome } = update;
+        self.count(match (&outcome, fault) {
+            (Err(_), _) => "refused changes",
+            (Ok(_), Fault::None) => "changes",
+            (Ok(_), Fault::Kill) => "changes during a kill",
+            (Ok(_), Fault::Stop) => "changes during a stop",
+            (Ok(_), Fault::FullDisk) => "changes on a full disk",
+        });
+        let model = &mut self.models[index];
+        model.sent += 1;
+        body["source_node"] = "client".into();
+        body["sequence"] = model.sent.into();
+        let (path, body) = (format!("{}/costs", model.session), body.to_string());
+        let start = self.clock.now();
+        let mut response = match fault {
+            Fault::None => None,
+            Fault::Kill | Fault::Stop => {
+                self.send_during_restart(&path, &body, fault == Fault::Kill)
+            }
+            Fault::FullDisk => {
+                limit_file_size(&self.server, "0");
+                let response = try_post_json(self.server.address, &path, &body);
+                limit_file_size(&self.server, "unlimited");
+                response
+            }
+        };
+        // A name counts once: it may have counted although its answer was lost, or while there was no room to keep it.
+        let mut may_be_applied = fault != Fault::None && response.is_none();
+        self.disk_was_full |= fault == Fault::FullDisk;
+        let response = loop {
+            match response.take().or_else(|| try_post_json(self.server.address, &path, &body)) {
+                // All places are taken, and nobody rests yet.
+                Some(response) if response["status"] == 503 || response["status"] == 429 => {}
+                Some(response) if self.disk_was_full && response["durability"] == "not_durable" => {
+                    may_be_applied = true;
+                }
+                Some(response) => break response,
+                None => {}
+            }
+            assert!(self.clock.now().since(start) < TIMEOUT, "no answer to {body}");
+        };
+        let model = &mut self.models[index];
+        match outcome {
+            Ok((matrix, rhs)) => {
+                let status = response["status"].as_str().unwrap_or_default();
+                let is_applied = status == "accepted" || status == "duplicate" && may_be_applied;
+                assert!(is_applied, "{response} to {body}");
+                assert_eq!(response["durability"], "durable", "{response}");
+                (model.matrix, model.rhs) = (matrix, rhs);
+            }
+            Err(status) => assert_eq!(response["status"], status, "{response} to {body}"),
+        }
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "the moment of the kill is what is drawn")]
+    fn send_during_restart(&mut self, path: &str, body: &str, is_killed: bool) -> Option<Value> {
+        let (address, delay) = (self.server.address, self.rng.below(4_000) as u64);
+        let server = &mut self.server;
+        let response = std::thread::scope(|scope| {
+            let sent = scope.spawn(move || try_post_json(address, path, body));
+            std::thread::sleep(Duration::from_micros(delay));
+            match is_killed {
+                true => server.kill(),
+                false => {
+                    server.signal("-TERM");
+                    assert!(server.wait().unwrap().success());
+                }
+            }
+            sent.join().unwrap()
+        });
+        self.restart();
+        response
+    }
+
+    fn step(&mut self) {
+        let index = self.rng.below(self.models.len());
+        match self.rng.below(20) {
+            0..=3 => {
+                let update = self.models[index].random_update(&mut self.rng);
+                const FAULTS: [Fault; 3] = [Fault::Kill, Fault::Stop, Fault::FullDisk];
+                let fault = FAULTS[self.rng.below(FAULTS.len())];
+                self.send(index, update, fault);
+            }
+            4 => {
+                self.count("deletions");
+                let session = self.models.swap_remove(index).session;
+                let deletion = format!("DELETE {session}");
+                let delete = || request(self.server.address, &deletion, &[], b"").status;
+                // What was answered holds, whatever comes next.
+                match delete() {
+                    204 => {}
+                    503 if self.disk_was_full => while !matches!(delete(), 204 | 404) {},
+                    status => panic!("{status} to a deletion"),
+                }
+                self.maybe_kill();
+                assert_eq!(get(self.server.address, &session).status, 404);
+                self.open_missing();
+                self.maybe_kill();
+            }
+            5 => self.corrupt_file(index),
+            6..=8 => self.send(index, self.models[index].audit_update(), Fault::None),
+            9..=11 => (0..10).for_each(|_| self.send_mutated_request()),
+            _ => {
+                let update = self.models[index].random_update(&mut self.rng);
+                self.send(index, update, Fault::None);
+            }
+        }
+    }
+
+    /// One bit of a session's file is another when the server comes back: that session is gone, and the server says so.
+    fn corrupt_file(&mut self, index: usize) {
+        self.count("damaged files");
+        self.server.kill();
+        let session = self.models.swap_remove(index).session;
+        let file = self.store.join(session.rsplit('/').next().unwrap());
+        let mut bytes = std::fs::read(&file).unwrap();
+        let position = self.rng.below(bytes.len());
+        bytes[position] ^= 1 << self.rng.below(8);
+        std::fs::write(&file, bytes).unwrap();
+        self.restart();
+        let health = get(self.server.address, "/api/v1/health").json();
+        assert_eq!(health["node"]["store"]["unreadable_sessions"], 1, "{health}");
+        assert_eq!(get(self.server.address, &session).status, 404);
+        std::fs::remove_file(file).unwrap();
+        self.open_missing();
+    }
+
+    /// Requests with bytes that were altered, left out or repeated: refused, and nobody else is disturbed.
+    fn send_mutated_request(&mut self) {
+        self.count("altered requests");
+        const REQUESTS: [&[u8]; 5] = [
+            b"POST /api/v1/solve-stream HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+             content-length: 46\r\n\r\n{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
+            b"POST /api/v1/swarm/costs HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\n\
+             transfer-encoding: chunked\r\n\r\n31\r\n{\"delta_costs\": {\"indices\": [0], \"values\": [1]}}\n\r\n0\r\n\r\n",
+            b"POST /api/v1/verify HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+             content-length: 59\r\n\r\n{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2], \"x\": [0, 1]}",
+            // A whole frame of text, masked with zeros.
+            b"GET /ws/solver HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
+              sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n\
+              \x81\xc7\0\0\0\0{\"type\": \"solve_request\", \"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
+            b"GET /api/v1/status/00000000-0000-4000-8000-000000000000?x=%zz HTTP/1.1\r\nhost: localhost\r\n\r\n",
+        ];
+        let rng = &mut self.rng;
+        let mut bytes = REQUESTS[rng.below(REQUESTS.len())].to_vec();
+        for _ in 0..1 + rng.below(6) {
+            let from = rng.below(bytes.len());
+            let to = bytes.len().min(from + 1 + rng.below(8));
+            match rng.below(4) {
+                0 => bytes[from] = rng.below(256) as u8,
+                1 => bytes[from] ^= 1 << rng.below(8),
+                2 if bytes.len() > 20 => drop(bytes.drain(from..to)),
+                _ => {
+                    let duplicate = bytes[from..to].to_vec();
+                    bytes.splice(from..from, duplicate);
+                }
+            }
+        }
+        let mut socket = TcpStream::connect(self.server.address).unwrap();
+        // Whether it waits for more is its affair.
+        socket.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
+        let _ = socket.write_all(&bytes);
+        let mut response = [0; 4_096];
+        let read = socket.read(&mut response).unwrap_or(0);
+        let head = String::from_utf8_lossy(&response[..read]);
+        let status = head.split(' ').nth(1).unwrap_or_default();
+        let is_server_error = status.starts_with('5') && !["501", "503", "505"].contains(&status);
+        assert!(!is_server_error, "{head} to {}", bytes.escape_ascii());
+        assert_eq!(get(self.server.address, "/api/v1/health").status, 200);
+    }
+
+    /// Makes every system one that can be solved, and compares what is found.
+    fn finish(mut self) -> Counts {
+        for index in 0..self.models.len() {
+            let matrix: Dense = (0..ORDER)
+                .map(|row| (0..ORDER).map(|col| if row == col { 9.0 } else { 0.5 }).collect())
+                .collect();
+            let rhs: Vec<f64> = (0..ORDER).map(|row| 1.0 + row as f64).collect();
+            let update = self.models[index].replacement(&matrix, &rhs);
+            self.send(index, update, Fault::None);
+            let path = format!("{}/solution?settled=1", self.models[index].session);
+            let start = self.clock.now();
+            let found = loop {
+                let response = get(self.server.address, &path).json();
+                if response["settled"] == true {
+                    break response;
+                }
+                assert!(self.clock.now().since(start) < TIMEOUT, "never solved: {response}");
+            };
+            let expected = dense_solution(&matrix, &rhs).unwrap();
+            for (found, expected) in found["x"].as_array().unwrap().iter().zip(expected) {
+                assert!(
+                    (found.as_f64().unwrap() - expected).abs() < 1e-7,
+                    "{found} for {expected}"
+                );
+            }
+        }
+        self.counts
+    }
+}
+
+/// `7`, or `1..1000`.
+fn seeds_from_env() -> Option<Range<u64>> {
+    let text = std::env::var("STRESS_SEEDS").ok()?;
+    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("STRESS_SEEDS is {text:?}"));
+    Some(match text.split_once("..") {
+        Some((from, to)) => number(from)..number(to),
+        None => number(&text)..number(&text) + 1,
+    })
+}
+
+#[test]
+fn sessions_match_client_model_under_random_faults() {
+    let fresh = u64::from(std::process::id());
+    let seeds = seeds_from_env()
+        .map_or_else(|| sample_or_full(vec![1], vec![1, 2, 3, 4, fresh]), Iterator::collect);
+    let mut counts = Counts::new();
+    for seed in seeds {
+        println!("so far {counts:?}; again with STRESS_SEEDS={seed}");
+        let dir = tempfile::tempdir().unwrap();
+        let mut test = StressTest::new(seed, dir.path().join("store"));
+        (0..STEPS).for_each(|_| test.step());
+        for (label, count) in test.finish() {
+            *counts.entry(label).or_default() += count;
+        }
+    }
+    println!("in all {counts:?}");
+}

@@ -1,0 +1,248 @@
+//! Those who listen badly: who leave, who read slowly, who stop reading.
+
+use std::io::Read;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::http::client::{get, post_json, request};
+use crate::http::server::TestServer;
+use crate::http::streaming::SPEC_EXAMPLE;
+use crate::http::systems::long_running;
+
+/// Asks for a session's status until `enough`, and returns it.
+#[allow(clippy::disallowed_methods, reason = "the deadline of a test against a real server")]
+pub fn await_status(
+    server: &TestServer,
+    session: &str,
+    timeout: Duration,
+    predicate: impl Fn(&Value) -> bool,
+) -> Value {
+    let start = Instant::now();
+    loop {
+        let status = get(server.address, &format!("/api/v1/status/{session}")).json();
+        if predicate(&status) {
+            return status;
+        }
+        assert!(start.elapsed() < timeout, "after {timeout:?}: {status}");
+    }
+}
+
+fn resident_bytes() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmRSS")).unwrap();
+    1_024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
+}
+
+#[test]
+fn client_disconnect_cancels_its_solve() {
+    let server = TestServer::start();
+    let response = post_json(server.address, "/api/v1/solve-stream", &long_running(30));
+    let session = response.header("weir-session-id").unwrap().to_owned();
+    let mut frames = response.frames();
+    assert_eq!(frames.next().unwrap()["type"], "session_opened");
+    assert_eq!(frames.next().unwrap()["type"], "iteration_update");
+    drop(frames);
+    let ended = await_status(&server, &session, Duration::from_secs(3), |status| {
+        status["state"] == "ended"
+    });
+    assert_eq!(ended["end_reason"], "subscriber_disconnected");
+}
+
+#[test]
+fn lingering_session_ends_unless_its_subscriber_reconnects() {
+    let server = TestServer::start();
+    for (linger_ms, reconnects) in [(60_000, true), (50, false)] {
+        let options = serde_json::json!({ "live": true, "linger_ms": linger_ms });
+        let body = crate::http::systems::poisson(6, "hybrid", options);
+        let response = post_json(server.address, "/api/v1/solve-stream", &body);
+        let session = response.header("weir-session-id").unwrap().to_owned();
+        let mut frames = response.frames();
+        let solution = frames.find(|frame| frame["type"] == "solution").unwrap();
+        drop(frames);
+        let timeout = Duration::from_secs(5);
+        if reconnects {
+            await_status(&server, &session, timeout, |status| status["subscribers"] == 0);
+            let from = solution["sequence"].as_u64().unwrap() + 1;
+            let path = format!("/api/v1/sessions/{session}/stream?from_sequence={from}");
+            let mut frames = get(server.address, &path).frames();
+            let update = r#"{"rhs_updates": [{"index": 0, "new_value": 3}]}"#;
+            let costs = format!("/api/v1/sessions/{session}/costs");
+            assert_eq!(post_json(server.address, &costs, update).status, 200);
+            assert!(frames.any(|frame| frame["settled_version"] == 1));
+        } else {
+            let ended =
+                await_status(&server, &session, timeout, |status| status["state"] == "ended");
+            assert_eq!(ended["end_reason"], "subscriber_disconnected");
+        }
+    }
+}
+
+#[test]
+fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
+    // It pauses for as long as the session needs here.
+    let timeout = Duration::from_secs(100);
+    let server = TestServer::with_config(|_, node| node.stall_timeout = 2 * timeout);
+    let response = post_json(server.address, "/api/v1/solve-stream", &long_running(50));
+    let session = response.header("weir-session-id").unwrap().to_owned();
+    let mut frames = response.frames();
+    assert_eq!(frames.next().unwrap()["type"], "session_opened");
+
+    // 2,500 unknowns are about 60 kB an update: 1,000 of them fill every buffer on the way.
+    await_status(&server, &session, timeout, |status| status["iteration"].as_u64() >= Some(1_000));
+    let before = resident_bytes();
+    let other: Vec<Value> =
+        post_json(server.address, "/api/v1/solve-stream", SPEC_EXAMPLE).frames().collect();
+    assert_eq!(other.last().unwrap()["reason"], "converged");
+    await_status(&server, &session, timeout, |status| status["iteration"].as_u64() >= Some(11_000));
+    let growth = resident_bytes().saturating_sub(before);
+    // 10,000 updates are 500 MB as numbers and 600 MB as text. The queue may hold 3 MB of numbers, two
+    // quanta 15 MB, and the allocator keeps some of what one thread took and another gave back.
+    assert!(growth < 192 << 20, "10,000 updates grew the process by {growth} bytes");
+
+    let deleted = request(server.address, &format!("DELETE /api/v1/sessions/{session}"), &[], b"");
+    assert_eq!(deleted.status, 204);
+    let (mut last_sequence, mut skipped, mut kinds) = (1, 0, vec![]);
+    for frame in frames {
+        let sequence = frame["sequence"].as_u64().unwrap();
+        assert!(sequence > last_sequence, "{sequence} after {last_sequence}");
+        last_sequence = sequence;
+        skipped += frame["skipped"].as_u64().unwrap_or(0);
+        kinds.push(frame["type"].as_str().unwrap().to_owned());
+    }
+    assert!(skipped > 500, "the updates that were merged are counted: {skipped}");
+    assert_eq!(kinds.last().unwrap(), "end");
+}
+
+#[test]
+fn stalled_subscriber_is_disconnected_and_its_session_ends() {
+    let server = TestServer::with_config(|_, node| node.stall_timeout = Duration::from_millis(500));
+    let response = post_json(server.address, "/api/v1/solve-stream", &long_running(50));
+    let session = response.header("weir-session-id").unwrap().to_owned();
+    let ended = await_status(&server, &session, Duration::from_secs(60), |status| {
+        status["state"] == "ended"
+    });
+    assert_eq!(ended["end_reason"], "subscriber_disconnected");
+    // The connection is over, whatever is still on the way: it ends without an orderly last chunk.
+    let mut rest = vec![];
+    let mut response = response;
+    assert!(response.read_to_end(&mut rest).is_err(), "the stream was cut in the middle");
+}
+
+#[test]
+fn two_subscribers_get_the_same_first_and_last_frames() {
+    let server = TestServer::start();
+    let created = post_json(server.address, "/api/v1/sessions", &long_running(20));
+    let location = created.header("location").unwrap().to_owned();
+    let stream = format!("{location}/stream");
+    let mut first = get(server.address, &stream).frames();
+    let mut second = get(server.address, &stream).frames();
+    assert_eq!(first.next().unwrap(), second.next().unwrap());
+    assert_eq!(request(server.address, &format!("DELETE {location}"), &[], b"").status, 204);
+    let (first, second) = (first.last().unwrap(), second.last().unwrap());
+    assert_eq!(first["reason"], "deleted");
+    assert_eq!(first, second);
+}
+
+#[test]
+fn resumed_stream_sends_only_missed_frames() {
+    let server = TestServer::start();
+    let created = post_json(server.address, "/api/v1/sessions", SPEC_EXAMPLE);
+    let session = created.json()["session_id"].as_str().unwrap().to_owned();
+    let path = format!("/api/v1/sessions/{session}/stream");
+    // The first sees updates as they come; whoever comes after the end gets the facts alone.
+    assert_eq!(get(server.address, &path).frames().last().unwrap()["type"], "end");
+    let all: Vec<Value> = get(server.address, &path).frames().collect();
+    let end = all.last().unwrap();
+    assert_eq!(end["type"], "end");
+    let resume = |last_event_id: &str| {
+        let headers = [("last-event-id", last_event_id)];
+        request(server.address, &format!("GET {path}"), &headers, b"")
+    };
+
+    let last = end["sequence"].as_u64().unwrap();
+    assert_eq!(resume(&format!("{session}:{last}")).status, 204);
+    assert_eq!(resume(&format!("{session}:{}", last + 1)).status, 204);
+    let missed: Vec<Value> = resume(&format!("{session}:{}", last - 1)).frames().collect();
+    assert_eq!(missed, std::slice::from_ref(end));
+    // What this session never said counts for nothing.
+    let other_session = "01234567-89ab-4def-8123-456789abcdef";
+    for id in [format!("{other_session}:{last}"), last.to_string(), format!("{session}:x")] {
+        let response = resume(&id);
+        assert_eq!(response.status, 200, "{id}");
+        assert_eq!(response.frames().collect::<Vec<_>>(), all, "{id}");
+    }
+}
+
+#[test]
+fn resumed_stream_replays_history_or_reports_a_gap() {
+    let options = serde_json::json!({"live": true, "tolerance": 1e-9});
+    let body = crate::http::systems::poisson(6, "hybrid", options);
+    let send_update = |server: &TestServer, session: &str, value: usize| {
+        let update = format!(r#"{{"rhs_updates": [{{"index": 3, "new_value": {value}}}]}}"#);
+        let path = format!("/api/v1/sessions/{session}/costs");
+        assert_eq!(post_json(server.address, &path, &update).status, 200);
+    };
+    for (history, is_retained) in [(512 << 10, true), (4_000, false)] {
+        let server = TestServer::with_config(|_, node| node.max_history_bytes = history);
+        let opened = post_json(server.address, "/api/v1/sessions", &body).json();
+        let session = opened["session_id"].as_str().unwrap().to_owned();
+        let stream = format!("/api/v1/sessions/{session}/stream");
+        let mut frames = get(server.address, &stream).frames();
+        let solved = frames.find(|frame| frame["type"] == "solution").unwrap();
+        let last_received = solved["sequence"].as_u64().unwrap();
+        drop(frames);
+        (1..=20).for_each(|value| send_update(&server, &session, value));
+        let status = await_status(&server, &session, Duration::from_secs(20), |status| {
+            status["state"] == "live" && status["system_version"] == 20
+        });
+        let last = status["sequence"].as_u64().unwrap();
+
+        let id = format!("{session}:{last_received}");
+        let resumed =
+            request(server.address, &format!("GET {stream}"), &[("last-event-id", &id)], b"");
+        let resumed_by_sequence =
+            get(server.address, &format!("{stream}?from_sequence={}", last_received + 1));
+        let mut received = vec![];
+        for (mut by_event_id, mut by_sequence) in [(resumed.frames(), resumed_by_sequence.frames())]
+        {
+            while received.last().is_none_or(|frame: &Value| {
+                frame["sequence"].as_u64() < Some(last) || !is_retained && frame["type"] != "gap"
+            }) {
+                let mut frame = by_event_id.next().unwrap();
+                let mut other_frame = by_sequence.next().unwrap();
+                if ["snapshot", "gap"].iter().any(|name| frame["type"] == *name) {
+                    // Made for each of them.
+                    frame["timestamp"] = Value::Null;
+                    other_frame["timestamp"] = Value::Null;
+                }
+                assert_eq!(frame, other_frame);
+                received.push(frame);
+            }
+        }
+        let sequences: Vec<u64> =
+            received.iter().map(|frame| frame["sequence"].as_u64().unwrap()).collect();
+        if is_retained {
+            assert!(sequences.into_iter().eq(last_received + 1..=last), "nothing is missing");
+            continue;
+        }
+        assert!(sequences.is_sorted() && sequences[0] > last_received);
+        let [.., snapshot, gap] = received.as_slice() else { panic!("{received:?}") };
+        assert_eq!(
+            (&gap["from_sequence"], &gap["continues_after"]),
+            (&(last_received + 1).into(), &last.into())
+        );
+        assert_eq!(
+            (&snapshot["type"], &snapshot["system_version"]),
+            (&"snapshot".into(), &20.into())
+        );
+        let solution = get(server.address, &format!("/api/v1/sessions/{session}/solution")).json();
+        assert_eq!(snapshot["x"], solution["x"]);
+    }
+    let server = TestServer::start();
+    let invalid = get(
+        server.address,
+        "/api/v1/sessions/01234567-89ab-4def-8123-456789abcdef/stream?from_sequence=x",
+    );
+    assert_eq!(invalid.json()["errors"][0]["pointer"], "?from_sequence");
+}

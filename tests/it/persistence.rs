@@ -1,0 +1,106 @@
+//! A store that fails and comes back: sessions go on, say so, and are kept again as a whole.
+
+use std::sync::atomic::Ordering;
+
+use weir::ids::{NodeId, SystemVersion};
+use weir::node::{NewSession, Node, NodeError};
+use weir::policy::durability::{Durability, Persistence};
+use weir::protocol::frame::FrameBody;
+use weir::protocol::record::{SessionRecord, UpdateRecord};
+use weir::protocol::stream_options::StreamOptions;
+use weir::runtime::config::NodeConfig;
+use weir::runtime::storage::Storage;
+use weir::session::messages::UpdateVerdicts;
+use weir::session::solve::{SourcedUpdate, UpdateVerdict};
+use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{Mode, SolverExt};
+use weir_solver::{Change, Options, Solver, Update, gallery};
+
+use crate::support::SharedStorage;
+
+/// Reads frames until one says that what is accepted is, or is not, kept.
+async fn wait_for_durability(frames: &mut FrameReceiver, expected: bool) -> Option<String> {
+    loop {
+        for frame in frames.next().await.expect("the session goes on").frames() {
+            if let FrameBody::Durability(changed) = &frame.body {
+                assert_eq!(changed.durable, expected);
+                return changed.detail.clone();
+            }
+        }
+    }
+}
+
+#[actix_web::test]
+async fn session_survives_store_outage_and_is_fully_persisted_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let storage = SharedStorage::in_folder(directory.path());
+    let config = NodeConfig { durability: Durability::Sync, ..NodeConfig::for_cores(2) };
+    let node = Node::launch_with(
+        &config,
+        NodeId::default(),
+        Some(Box::new(storage.clone())),
+        None,
+        None,
+        None,
+    );
+
+    let system = gallery::diagonally_dominant(100, 500, 2).unwrap();
+    let mut rhs = system.rhs().to_vec();
+    let analysis = Analysis::new(&system);
+    let solver =
+        Solver::with_analysis(system, analysis, None, Options::default(), Mode::Live).unwrap();
+    let opened = node.open(NewSession {
+        solver: Box::new(solver),
+        stream: StreamOptions { live: true, ..StreamOptions::default() },
+        warnings: vec![],
+        subscriber: Some(ClientSocket::default()),
+    });
+    let opened = opened.await.unwrap();
+    let (session, mut frames) = (opened.session, opened.frames.unwrap());
+    let mut version = 0;
+    let mut add = async |row: usize| {
+        let mut changes = Update::default();
+        changes.edit_rhs(row, Change::Add(1.5), None);
+        rhs[row] += 1.5;
+        version += 1;
+        let update = SourcedUpdate::new(changes, None);
+        let reply: UpdateVerdicts = node.apply_updates(session, vec![update]).await.unwrap();
+        let system_version = SystemVersion(version);
+        assert_eq!(reply.verdicts, [UpdateVerdict::Accepted { system_version }]);
+        reply.persistence
+    };
+    let is_failing = async || node.health().await.unwrap().store.unwrap().failing;
+
+    assert_eq!(add(0).await, Some(Persistence::Durable));
+    assert!(!is_failing().await);
+    storage.is_full.store(true, Ordering::Relaxed);
+    for row in 1..4 {
+        assert_eq!(add(row).await, Some(Persistence::NotDurable));
+    }
+    let detail = wait_for_durability(&mut frames, false).await.unwrap();
+    assert!(detail.contains("no space left on device"), "{detail}");
+    assert!(is_failing().await);
+    storage.is_full.store(false, Ordering::Relaxed);
+    assert_eq!(wait_for_durability(&mut frames, true).await, None);
+    assert_eq!(add(4).await, Some(Persistence::Durable));
+    assert!(!is_failing().await);
+
+    let stored = storage.clone().acquire(session, false).unwrap().acquired().unwrap();
+    let record = SessionRecord::from_bytes(session, &stored.checkpoint).unwrap();
+    assert_eq!(record.checkpoint.version, SystemVersion(4), "nothing of it is missing");
+    let [update] = &stored.updates[..] else { panic!("{} records", stored.updates.len()) };
+    assert_eq!(UpdateRecord::from_bytes(session, update).unwrap()[0].version, SystemVersion(5));
+    rhs[4] -= 1.5;
+    assert_eq!(record.checkpoint.rhs, rhs);
+
+    storage.is_full.store(true, Ordering::Relaxed);
+    for _ in 0..2 {
+        let error = node.delete(session).await.unwrap_err();
+        assert!(matches!(error, NodeError::DeleteFailed { .. }), "{error}");
+    }
+    assert_eq!(storage.clone().sessions().unwrap(), [session]);
+    storage.is_full.store(false, Ordering::Relaxed);
+    assert_eq!(node.delete(session).await, Err(NodeError::UnknownSession(session)));
+    assert_eq!(storage.clone().sessions().unwrap(), []);
+}
