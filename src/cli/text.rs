@@ -33,16 +33,6 @@ pub fn format_duration(duration: Duration) -> String {
     format!("{value:.decimals$} {unit}")
 }
 
-/// Seven significant digits, with an exponent only where many zeros would stand: `2.4`, `1.066667`, `2e-9`.
-pub fn format_float(number: f64) -> String {
-    let rounded: f64 = format!("{number:.6e}").parse().unwrap_or(number);
-    match rounded.abs() {
-        0.0 => "0".to_owned(),
-        1e-4..1e9 => rounded.to_string(),
-        _ => format!("{rounded:e}"),
-    }
-}
-
 /// A table without lines; numbers stand to the right.
 pub fn table<'t>(header: impl IntoIterator<Item = &'t str>) -> Table {
     let mut table = Table::new();
@@ -61,20 +51,6 @@ mod tests {
     fn digits_are_grouped_by_three() {
         for (number, text) in [(0, "0"), (999, "999"), (1_000, "1,000"), (1_234_567, "1,234,567")] {
             assert_eq!(format_count(number), text);
-        }
-    }
-
-    #[test]
-    fn floats_have_seven_significant_digits() {
-        for (number, text) in [
-            (4.3999999999999995, "4.4"),
-            (0.0, "0"),
-            (-16.0 / 15.0, "-1.066667"),
-            (2e-9, "2e-9"),
-            (10_000_000.0, "10000000"),
-            (1.0 / 3e12, "3.333333e-13"),
-        ] {
-            assert_eq!(format_float(number), text);
         }
     }
 

@@ -106,7 +106,7 @@ impl VerifyArguments {
         let Statement { relative_residual_bound: bound, nonce, .. } = statement;
         let too_loose = self.tolerance.filter(|tolerance| !(..=*tolerance).contains(bound));
         let too_loose = too_loose.map(|tolerance| {
-            format!("the relative residual may be {bound:e}, which is above {tolerance:e}")
+            format!("the relative residual may be {bound:.2e}, which is above {tolerance:e}")
         });
         let wrong_nonce = self.nonce.as_ref().filter(|expected| *expected != nonce);
         too_loose.into_iter().chain(
@@ -162,7 +162,7 @@ impl Inputs {
         let found = Replica::from(system).residual_bounds(self.x()?);
         (!self.certificate.statement.covers(found)).then(|| {
             format!(
-                "the validators have signed a false bound: the residual norm is {:e}",
+                "the validators have signed a false bound: the residual norm is {:.2e}",
                 found.norm
             )
         })

@@ -297,7 +297,7 @@ impl AuditState {
             .into_iter()
             .zip(claimed)
             .find(|(found, claimed)| found > claimed)?;
-        Some(format!("a residual of {found:e} is certified to be at most {claimed:e}"))
+        Some(format!("a residual of {found:.3e} is certified to be at most {claimed:.3e}"))
     }
 }
 

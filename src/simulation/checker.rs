@@ -109,11 +109,11 @@ impl ReferenceModel {
         let slack = RELATIVE_SLACK * allowed + rounding;
         if state.converged && found > allowed + slack {
             let detail =
-                format!("{found:e} is left of a solved system, at most {allowed:e} may be");
+                format!("{found:.3e} is left of a solved system, at most {allowed:.3e} may be");
             return Some((Invariant::AcknowledgedUpdatesSurvive, detail));
         }
         if (found - state.residual_norm).abs() > slack + RELATIVE_SLACK * found {
-            let detail = format!("{found:e} is left, {:e} is said to be", state.residual_norm);
+            let detail = format!("{found:.3e} is left, {:.3e} is said to be", state.residual_norm);
             return Some((Invariant::ResidualsAreTrue, detail));
         }
         self.check_error_bound(state)
@@ -128,7 +128,8 @@ impl ReferenceModel {
         let size = solution.iter().fold(0.0_f64, |size, x| size.max(x.abs()));
         // The judge rounds, too.
         (error > bound.absolute + 1e-12 * size).then(|| {
-            let detail = format!("x is off by {error:e}, proven is at most {:e}", bound.absolute);
+            let detail =
+                format!("x is off by {error:.3e}, proven is at most {:.3e}", bound.absolute);
             (Invariant::SolutionsAreCorrect, detail)
         })
     }

@@ -1,6 +1,7 @@
 //! An analysis as people read it: one line a finding, then a verdict for each method.
 
 use owo_colors::{OwoColorize, Stream, Style};
+use weir_solver::advanced::Decimal;
 use weir_solver::advanced::analysis::{
     Analysis, Definiteness, Dominance, DominanceKind, HMatrixProof, StructuralRank, Verdict,
 };
@@ -257,41 +258,14 @@ fn structure(analysis: &Analysis) -> String {
     }
 }
 
-/// Four significant digits, with an exponent where it is shorter.
+/// Formats a number with four significant digits.
 fn format_number(value: f64) -> String {
-    let magnitude = value.abs();
-    match magnitude {
-        0.0 => "0".to_owned(),
-        _ if (1e-3..1e6).contains(&magnitude) => {
-            let decimals = (3 - magnitude.log10().floor() as i32).max(0) as usize;
-            let text = format!("{value:.decimals$}");
-            match text.contains('.') {
-                true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-                false => text,
-            }
-        }
-        _ => format!("{value:.3e}"),
-    }
+    format!("{:.4}", Decimal(value))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn numbers_have_four_significant_digits() {
-        for (value, text) in [
-            (0.0, "0"),
-            (4.0, "4"),
-            (-0.048_123, "-0.04812"),
-            (1234.56, "1235"),
-            (120_000.0, "120000"),
-            (1.0e-9, "1.000e-9"),
-            (123_456_789.0, "1.235e8"),
-        ] {
-            assert_eq!(format_number(value), text);
-        }
-    }
 
     #[test]
     fn long_findings_are_wrapped_beside_their_label() {

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use weir_solver::advanced::Decimal;
 use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryOptions, EntryOutcome, EntryResult,
 };
@@ -155,12 +156,13 @@ fn value_line(entry: &EntryResult) -> String {
         BoundKind::Estimated => format!("within about {:.1e}, estimated", entry.bound),
         BoundKind::Probabilistic => {
             let percent = 100.0 * (1.0 - entry.failure_probability);
-            format!("within {:.1e} with a probability of {percent} %", entry.bound)
+            format!("within {:.1e} with a probability of {} %", entry.bound, Decimal(percent))
         }
     };
+    let value = Decimal(value);
     match entry.outcome {
-        EntryOutcome::Reached => format!("{value:.15e}  {bound}"),
-        end => format!("{value:.15e}  {bound}; NOT as close as asked: {}", describe_end(end)),
+        EntryOutcome::Reached => format!("{value:.16}  {bound}"),
+        end => format!("{value:.16}  {bound}; NOT as close as asked: {}", describe_end(end)),
     }
 }
 

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use owo_colors::{AnsiColors, OwoColorize, Stream};
 use serde::Serialize;
+use weir_solver::advanced::Decimal;
 use weir_solver::advanced::analysis::{Analysis, Definiteness, DominanceKind};
 use weir_solver::advanced::{LinearSystem, MethodSwitch, SolverExt};
 use weir_solver::{BoundKind, Error, ErrorBound, Options, Solver, Undetermined};
 
 use crate::cli::solve::driver::{EndReason, RunOutcome};
 use crate::cli::solve::input::Network;
-use crate::cli::text::{format_count, format_duration, format_float, table};
+use crate::cli::text::{format_count, format_duration, table};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::system_files::RhsSource;
@@ -344,7 +345,7 @@ impl Report {
     fn potentials_table(&self) -> String {
         let mut table = table(["node", "potential"]);
         for Potential { node, potential } in self.potentials.iter().take(MAX_PRINTED_NODES) {
-            table.add_row([node.clone(), format_float(*potential)]);
+            table.add_row([node.clone(), Decimal(*potential).to_string()]);
         }
         match self.potentials.len().saturating_sub(MAX_PRINTED_NODES) {
             0 => table.to_string(),

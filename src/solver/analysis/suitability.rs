@@ -3,6 +3,7 @@
 //! against it.
 
 use super::{Analysis, Definiteness, HMatrixProof, StructuralRank};
+use crate::types::decimal::Decimal;
 use crate::types::options::MethodName;
 
 /// What is known in advance about a method on a system.
@@ -222,7 +223,7 @@ fn asymmetry_reason(analysis: &Analysis) -> String {
 fn indefiniteness_reason(definiteness: &Definiteness) -> String {
     match definiteness {
         Definiteness::RefutedByDiagonal { row, value } => {
-            format!("entry ({row}, {row}) is {value}")
+            format!("entry ({row}, {row}) is {}", Decimal(*value))
         }
         Definiteness::RefutedByMinor { entry, row_diagonal, column_diagonal } => format!(
             "entry ({}, {}) is {}, larger than its diagonals {row_diagonal} and {column_diagonal} allow",
@@ -238,12 +239,12 @@ fn indefiniteness_reason(definiteness: &Definiteness) -> String {
 fn non_dominance_reason(analysis: &Analysis) -> String {
     match analysis.row_dominance.first_violation {
         Some(violation) => format!(
-            "{} of {} rows are not diagonally dominant, row {} first (diagonal {:.4e}, beside it {:.4e})",
+            "{} of {} rows are not diagonally dominant, row {} first (diagonal {}, beside it {})",
             analysis.row_dominance.violated_lines,
             analysis.order,
             violation.line,
-            violation.diagonal,
-            violation.off_diagonal_sum
+            Decimal(violation.diagonal),
+            Decimal(violation.off_diagonal_sum)
         ),
         None => {
             "rows are diagonally dominant only weakly, and some lead to no strict one".to_owned()

@@ -107,7 +107,7 @@ impl fmt::Display for RelaxationFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             RelaxationEnd::Settled => write!(f, "every row is below its threshold"),
-            RelaxationEnd::NormReached { norm } => write!(f, "the residual norm is {norm:e}"),
+            RelaxationEnd::NormReached { norm } => write!(f, "the residual norm is {norm:.2e}"),
             RelaxationEnd::OverBudget => write!(f, "the entries allowed are used up"),
             RelaxationEnd::RoundingLimit { rows } => {
                 write!(f, "{rows} rows are at the rounding limit")
@@ -116,7 +116,7 @@ impl fmt::Display for RelaxationFailure {
             RelaxationEnd::ZeroDiagonal { row } => write!(f, "row {row} has no diagonal"),
             RelaxationEnd::NotFinite { row } => write!(f, "row {row} leaves the range of numbers"),
             RelaxationEnd::Diverging { row, residual } => {
-                write!(f, "the residual of row {row} has grown to {residual:e}")
+                write!(f, "the residual of row {row} has grown to {residual:.2e}")
             }
         }
     }

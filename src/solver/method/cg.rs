@@ -6,6 +6,7 @@ use crate::sparse::huge_pages;
 use crate::sparse::iterate::{Iterate, MethodStep, Problem};
 use crate::sparse::kernel::{self, chunk_sum};
 use crate::sparse::system::Rows;
+use crate::types::decimal::Decimal;
 use crate::types::options::MethodName;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
@@ -93,7 +94,7 @@ impl Cg {
         let curvature = problem.product_dot(&self.p, &self.p, &mut self.q);
         let (method, iteration) = (MethodName::Cg, problem.iteration);
         if curvature <= 0.0 {
-            let evidence = format!("pᵀ A p = {curvature:.3e}");
+            let evidence = format!("pᵀ A p = {:.4}", Decimal(curvature));
             return Some(StopReason::Indefinite { method, iteration, evidence });
         }
         let alpha = rho / curvature;

@@ -7,6 +7,7 @@ use crate::direct::SymmetryClass;
 use crate::method::graph_shape::{self, Diameter};
 use crate::method::method_label;
 use crate::sparse::system::Rows;
+use crate::types::decimal::Decimal;
 use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::MethodError;
 
@@ -286,7 +287,7 @@ fn direct_reason(analysis: &Analysis) -> String {
             "symmetric with a positive diagonal".to_owned()
         }
         (SymmetryClass::Symmetric, Definiteness::RefutedByDiagonal { row, value }) => {
-            format!("symmetric but indefinite, because diagonal entry {row} is {value}")
+            format!("symmetric but indefinite, because diagonal entry {row} is {}", Decimal(*value))
         }
         (SymmetryClass::Symmetric, Definiteness::RefutedByMinor { entry, .. }) => format!(
             "symmetric but indefinite, because entry ({}, {}) outweighs its diagonals",
@@ -421,7 +422,8 @@ fn validate_relaxation(
     };
     match bounds::find(rows, limits) {
         Err(error) if error.disproves_h_matrix() => wrong_class(format!(
-            "symmetric and indefinite, entry ({row}, {row}) is {value}, and {error}"
+            "symmetric and indefinite, entry ({row}, {row}) is {}, and {error}",
+            Decimal(value)
         )),
         Ok(_) | Err(_) => Ok(()),
     }

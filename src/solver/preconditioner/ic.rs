@@ -6,6 +6,7 @@
 
 use crate::preconditioner::ilu::{self, IncompleteFactor, PivotRule};
 use crate::sparse::iterate::Problem;
+use crate::types::decimal::Decimal;
 use crate::types::options::PreconditionerName;
 use crate::types::outcome::{Preparation, StopReason};
 
@@ -27,7 +28,7 @@ pub(super) fn factorize(problem: &Problem) -> Result<(IncompleteFactor, Preparat
                 return Ok((factorize, Preparation { description, work }));
             }
             Err(pivot) => {
-                detail = format!("pivot {} of IC(0) is {:.3e}", pivot.row, pivot.value);
+                detail = format!("pivot {} of IC(0) is {:.4}", pivot.row, Decimal(pivot.value));
             }
         }
     }

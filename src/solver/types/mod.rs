@@ -3,6 +3,7 @@
 pub mod accuracy;
 pub mod cancel;
 pub mod correction;
+pub mod decimal;
 pub mod memory_fault;
 pub mod options;
 pub mod outcome;

@@ -1,6 +1,7 @@
 //! What one step of an engine reports, and the ways in which a solve can end. Every end has a type:
 //! there is no silent wrong answer and no endless loop.
 
+use crate::types::decimal::Decimal;
 use crate::types::options::{MethodName, PreconditionerName};
 
 /// How much a step did, or is predicted to do.
@@ -169,7 +170,7 @@ pub enum MethodError {
     NotSymmetric { row: usize, col: usize, value: f64, mirrored: f64, alternative: MethodName },
     /// A negative or zero diagonal entry alone proves that `A` is not positive definite.
     #[error(
-        "cg needs a positive definite matrix, but diagonal entry {row} is {value}; try {alternative}"
+        "cg needs a positive definite matrix, but diagonal entry {row} is {}; try {alternative}", Decimal(*value)
     )]
     NotPositiveDefinite { row: usize, value: f64, alternative: MethodName },
     /// A symmetric indefinite matrix whose splitting by the diagonal is known not to contract.

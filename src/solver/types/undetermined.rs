@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::types::decimal::Decimal;
+
 /// Unknowns that are named in a sentence; of more the number is told.
 const MAX_NAMED_UNKNOWNS: usize = 5;
 
@@ -60,9 +62,9 @@ impl Undetermined {
                 "hold x[{col}], such as by adding to the entry at ({row}, {col}) as much as there is"
             ),
             false => {
-                let change = -excess;
+                let change = Decimal(-excess);
                 format!(
-                    "change b[{row}] by {change:e} to bring b into balance, or hold x[{col}], such as by adding to the entry at ({row}, {col}) as much as there is"
+                    "change b[{row}] by {change:.12} to bring b into balance, or hold x[{col}], such as by adding to the entry at ({row}, {col}) as much as there is"
                 )
             }
         }
@@ -79,6 +81,7 @@ impl Undetermined {
     /// Describes the part in one sentence, calling each unknown `name(index)`.
     pub fn describe(&self, name: impl Fn(u32) -> String) -> String {
         let Self { freedom, unknowns, count, row, col, excess } = self;
+        let excess = Decimal(*excess);
         let names = unknowns.iter().take(MAX_NAMED_UNKNOWNS).map(|unknown| name(*unknown));
         let mut names = names.collect::<Vec<_>>().join(", ");
         if let more @ 1.. = count.saturating_sub(MAX_NAMED_UNKNOWNS) {
@@ -91,18 +94,18 @@ impl Undetermined {
             // The row follows from those of this part alone.
             (Freedom::Constant, false) if row == col => {
                 format!(
-                    "nothing holds {names}, and their b is not in balance: it is off by {excess:.6e}"
+                    "nothing holds {names}, and their b is not in balance: it is off by {excess}"
                 )
             }
             (Freedom::Arbitrary, true) => format!("no row names {names}: any value will do"),
             (Freedom::Vector, true) => format!(
                 "row {row} follows from the others: multiples of one vector may be added to {names}"
             ),
-            (Freedom::Arbitrary, false) => format!(
-                "nothing holds {names}, and row {row} leaves {excess:.6e} of its b unexplained"
-            ),
+            (Freedom::Arbitrary, false) => {
+                format!("nothing holds {names}, and row {row} leaves {excess} of its b unexplained")
+            }
             (Freedom::Constant | Freedom::Vector, false) => format!(
-                "row {row} follows from the others, which leave {excess:.6e} of its b unexplained"
+                "row {row} follows from the others, which leave {excess} of its b unexplained"
             ),
         }
     }

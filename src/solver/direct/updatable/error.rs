@@ -12,11 +12,13 @@ pub enum FactorizationError {
     #[error("the factor would have {entries} entries, more than 32-bit positions can count")]
     TooManyEntries { entries: u64 },
     /// Without exchanging rows the pivot of this row is zero, or what is left of it is rounding.
-    #[error("the pivot of row {row} vanishes: {pivot:e} is left of terms of size {magnitude:e}")]
+    #[error(
+        "the pivot of row {row} vanishes: {pivot:.2e} is left of terms of size {magnitude:.2e}"
+    )]
     VanishingPivot { row: usize, pivot: f64, magnitude: f64 },
     /// Entries of the factors grew so much that they do not represent `A`.
     #[error(
-        "the factors solve with a backward error of {backward_error:e}, the limit is {limit:e}"
+        "the factors solve with a backward error of {backward_error:.2e}, the limit is {limit:e}"
     )]
     Inaccurate { backward_error: f64, limit: f64 },
     /// `A` holds an entry where the plan has no room.
@@ -56,7 +58,7 @@ pub enum FactorUpdateError {
     OutsideFill { row: usize, col: usize },
     /// Working the change in would leave a pivot that is rounding: factorise the changed matrix.
     #[error(
-        "the pivot of row {row} would shrink to {pivot_ratio:e} of itself: refactorisation needed"
+        "the pivot of row {row} would shrink to {pivot_ratio:.2e} of itself: refactorisation needed"
     )]
     VanishingPivot { row: usize, pivot_ratio: f64 },
     /// The result exceeds the range of numbers.

@@ -1,10 +1,12 @@
 //! Why no hierarchy is built for a matrix.
 
+use crate::types::decimal::Decimal;
+
 /// What stands in the way of a hierarchy. Found during set-up; nothing is kept.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum AmgError {
     /// A missing diagonal entry counts as 0.
-    #[error("amg needs a positive diagonal, but diagonal entry {row} is {value}")]
+    #[error("amg needs a positive diagonal, but diagonal entry {row} is {}", Decimal(*value))]
     NonPositiveDiagonal { row: usize, value: f64 },
     /// `ratio` is `|aᵢⱼ| / √(aᵢᵢ aⱼⱼ)`. In a symmetric matrix above 1 it proves that it is not definite.
     #[error(
@@ -16,7 +18,7 @@ pub enum AmgError {
     PositiveOffDiagonals { fraction: f64, limit: f64 },
     /// Level 0 is `A`.
     #[error(
-        "level {level} is not positive definite: its diagonal entry or pivot {row} is {pivot:.3e}"
+        "level {level} is not positive definite: its diagonal entry or pivot {row} is {:.4}", Decimal(*pivot)
     )]
     Indefinite { level: usize, row: usize, pivot: f64 },
     #[error("level {level} is singular: no pivot for column {row}")]
