@@ -18,7 +18,7 @@ use crate::http::websocket;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
 
-/// Paths are matched in this order, so the most frequent requests come first. The API page keeps the order within a tag.
+/// Paths are matched in this order, so the most frequent requests come first.
 static ENDPOINTS: &[Endpoint] = &[
     costs::UPDATE_COSTS,
     solution::GET_SOLUTION,
@@ -48,6 +48,7 @@ static ENDPOINTS: &[Endpoint] = &[
     health::HEAD_HEALTH,
     GET_OPENAPI,
     pages::GET_DOCS,
+    pages::GET_DOCS_SCRIPT,
     pages::GET_START_PAGE,
     pages::HEAD_START_PAGE,
     examples::GET_EXAMPLE,
@@ -89,11 +90,8 @@ async fn not_found(request: HttpRequest) -> HttpResponse {
 /// The OpenAPI document of a server that requires authentication.
 pub static OPENAPI_DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     let (mut paths, mut components) = (json!({}), Components::default());
-    for (position, Endpoint { method, path, access, operation, .. }) in ENDPOINTS.iter().enumerate()
-    {
+    for Endpoint { method, path, access, operation, .. } in ENDPOINTS {
         let operation = operation(Operation::new(method, path, *access, &mut components));
-        // The fields of a JSON object have no order.
-        let operation = operation.extension("x-position", position.into());
         paths[path][method.as_str().to_ascii_lowercase()] = operation.into_json();
     }
     openapi::document(paths, components)

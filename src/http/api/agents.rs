@@ -28,7 +28,7 @@ pub const JOIN_SWARM: Endpoint = Endpoint {
         operation
             .named("joinSwarm", Tag::Costs, "Join as an agent")
             .description(
-                "An agent may [report costs](/api/v1/docs#reports-of-many-agents) to any server. \
+                "An agent may report costs to any server. \
                  It may join again with the same key.",
             )
             .typed_body::<JoinRequest>("application/json")

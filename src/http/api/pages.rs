@@ -4,13 +4,13 @@ use std::sync::LazyLock;
 
 use actix_web::HttpResponse;
 use actix_web::http::Method;
-use actix_web::http::header::{CONTENT_SECURITY_POLICY, ContentType};
+use actix_web::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, ContentType};
 use actix_web::web::Path;
 
 use crate::http::access::AccessRule;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
-use crate::http::openapi::{Tag, guide};
+use crate::http::openapi::Tag;
 use crate::http::transport::text_body::static_text_body;
 use crate::protocol::problem::{Problem, ProblemKind};
 
@@ -53,7 +53,7 @@ const START_PAGE_ASSETS: [(&str, &str); 11] = [
 const DOCS_PAGE: &str = include_str!("../../../dashboards/docs.html");
 
 /// The pages load nothing from anywhere else, and may not.
-const SAME_ORIGIN_CSP: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src \
+const SAME_ORIGIN_CSP: &str = "default-src 'none'; script-src 'self' 'unsafe-inline'; style-src \
      'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
      frame-ancestors 'none'";
 
@@ -94,16 +94,38 @@ pub const GET_DOCS: Endpoint = Endpoint {
     handler: |route| route.to(docs),
     operation: |operation| {
         operation
-            .named("getDocs", Tag::Server, "This description for people")
-            .description("With forms to try it out.")
-            .text(200, "text/html", "A page")
+            .named("getDocs", Tag::Server, "Open the API reference")
+            .description("This page. It works offline and can send requests to the server.")
+            .text(200, "text/html", "The page")
     },
 };
 
 async fn docs() -> HttpResponse {
-    static WITH_GUIDE: LazyLock<String> =
-        LazyLock::new(|| DOCS_PAGE.replace("<!-- the guide -->", &guide::in_html()));
-    html_response(&WITH_GUIDE)
+    html_response(DOCS_PAGE)
+}
+
+pub const GET_DOCS_SCRIPT: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/docs/scalar.js",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(docs_script),
+    operation: |operation| {
+        operation
+            .named("getDocsScript", Tag::Server, "Get the script of the API reference")
+            .description("The Scalar OpenAPI viewer, which is embedded in the server.")
+            .text(200, "text/javascript", "The script")
+    },
+};
+
+async fn docs_script() -> HttpResponse {
+    static SCRIPT: LazyLock<String> = LazyLock::new(|| {
+        let bytes = scalar_api_reference::get_asset("scalar.js");
+        String::from_utf8(bytes.expect("the crate embeds its script")).expect("the script is UTF-8")
+    });
+    HttpResponse::Ok()
+        .content_type("text/javascript; charset=utf-8")
+        .insert_header((CACHE_CONTROL, "max-age=3600"))
+        .body(static_text_body(&SCRIPT))
 }
 
 fn html_response(text: &'static str) -> HttpResponse {

@@ -4,7 +4,6 @@
 //! `tests/it/http/contract.rs` validates two things against the document: every response that the tests' clients read,
 //! and every JSON body that the server accepts from them.
 
-pub mod guide;
 mod operation;
 
 use serde_json::{Map, Value, json};
@@ -23,7 +22,7 @@ pub fn document(paths: Value, components: Components) -> Value {
             "title": "weir",
             "version": env!("CARGO_PKG_VERSION"),
             "summary": "Solves large sparse linear systems, and keeps them solved while they change.",
-            "description": guide::in_markdown(),
+            "description": include_str!("overview.md"),
             "license": { "name": "MIT OR Apache-2.0", "identifier": "MIT OR Apache-2.0" },
         },
         "servers": [{ "url": "/", "description": "The server that this description comes from." }],

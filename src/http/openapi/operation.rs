@@ -41,12 +41,10 @@ impl Tag {
             Self::Sessions => {
                 "Each system that is being solved is a session: its status and results."
             }
-            Self::Costs => {
-                "Change `b` and `A` of a live session, which [stays solved](/api/v1/docs#keep-a-system-solved)."
-            }
+            Self::Costs => "Change `b` and `A` of a live session, which stays solved.",
             Self::Tools => {
-                "[Single entries](/api/v1/docs#single-entries) of a solution, and \
-                 [checks](/api/v1/docs#checks-and-corrections) of a state."
+                "Single entries of a solution, and \
+                 checks of a state."
             }
             Self::Server => "The server itself.",
         }

@@ -201,7 +201,7 @@ impl Receipt {
                     expected,
                     found.to_owned(),
                 )
-                .with_hint("sign the report as /api/v1/docs#signed-reports shows")
+                .with_hint("sign the report as described under \"Signed reports\" in the manual")
             }
             ReportError::TooManyAgents { agents } => {
                 let expected =

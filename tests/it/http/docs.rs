@@ -12,7 +12,7 @@ use std::process::Command;
 use crate::http::process::Process;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const GUIDE: &str = "src/http/openapi/guide";
+const GUIDE: &str = "docs";
 
 /// What a user has done before, in a shell that ends with the first command that fails. The binary of this test
 /// stands for the one that `cargo run --release` builds.

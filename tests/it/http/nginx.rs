@@ -22,7 +22,7 @@ pub struct Nginx {
 impl Nginx {
     pub fn start(upstream: SocketAddr) -> Self {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let guide = include_str!("../../../src/http/openapi/guide/share-a-server.md");
+        let guide = include_str!("../../../docs/share-a-server.md");
         let guide_config =
             guide.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next());
         let config = include_str!("nginx.conf")

@@ -248,7 +248,7 @@ fn agents_are_isolated_by_tenant() {
 
 /// Signed by PyNaCl, with the lines of the guide.
 fn signed(session: &Session, report: Value, secret: u8) -> Value {
-    let guide = include_str!("../../../src/http/openapi/guide/reports-of-many-agents.md");
+    let guide = include_str!("../../../docs/reports-of-many-agents.md");
     let sign = guide.split("```").find_map(|block| block.strip_prefix("python")).unwrap();
     let script = format!(
         "{sign}import json, sys\nprint(json.dumps(sign(json.loads(sys.argv[1]), 32 * '{secret:02x}')))"

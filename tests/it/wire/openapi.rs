@@ -8,8 +8,7 @@ fn operations() {
     let mut lines = vec![];
     for (path, methods) in fields(&OPENAPI_DOCUMENT["paths"]) {
         for (method, operation) in fields(methods) {
-            let head =
-                without(operation, &["parameters", "requestBody", "responses", "x-position"]);
+            let head = without(operation, &["parameters", "requestBody", "responses"]);
             lines.push(format!("\n{} {path} {}", method.to_uppercase(), compact(&head)));
             for parameter in operation["parameters"].as_array().into_iter().flatten() {
                 let (location, name) = (compact(&parameter["in"]), compact(&parameter["name"]));
