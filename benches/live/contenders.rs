@@ -62,9 +62,9 @@ impl UpdateSolver for Incremental {
         if self.reads_bound {
             black_box(self.solver.error_bound());
         }
-        let drain = self.solver.take_work_stats();
+        let stats = self.solver.take_work_stats();
         // Work without a strategy is a solve of the whole system, for `x` or for a correction to it.
-        drain.strategy.map(Strategy::as_str).or((!drain.elapsed.is_zero()).then_some("full solve"))
+        stats.strategy.map(Strategy::as_str).or((!stats.elapsed.is_zero()).then_some("full solve"))
     }
 
     fn x(&mut self) -> Vec<f64> {

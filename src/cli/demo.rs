@@ -140,11 +140,11 @@ struct Demo {
 
 impl Demo {
     /// A shipped grid, uploaded as the files that it is; the server chooses the method.
-    async fn show_grid(&mut self, show_grid: &Grid) -> Result<(), DemoError> {
-        self.screen.title(&format!("{}: B θ = P, voltage angles from injections", show_grid.title));
+    async fn show_grid(&mut self, grid: &Grid) -> Result<(), DemoError> {
+        self.screen.title(&format!("{}: B θ = P, voltage angles from injections", grid.title));
         let screen = &self.screen;
         let on_frame = |frame: &Value| print_frame(screen, frame);
-        let form = show_grid.multipart_body(None);
+        let form = grid.multipart_body(None);
         let response = client::solve(
             &self.clock,
             &self.url,
@@ -154,7 +154,7 @@ impl Demo {
         )
         .await?;
         let stream = expect_stream(response)?;
-        self.check_solution(&show_grid.system(), &stream);
+        self.check_solution(&grid.system(), &stream);
         Ok(())
     }
 
@@ -196,11 +196,11 @@ impl Demo {
             result.accepted == live::UPDATE_COUNT as u64 && result.version == result.accepted,
             &format!("{} accepted, each once", format_count(result.accepted as usize)),
         );
-        let found = systems::relative_residual(&result.system, &result.x);
+        let residual = systems::relative_residual(&result.system, &result.x);
         self.screen.check(
-            result.converged && found <= TOLERANCE,
+            result.converged && residual <= TOLERANCE,
             &format!(
-                "‖b − A x‖ / ‖b‖ = {found:.1e} with the b of version {}, computed again; solved {} after the last acknowledgement",
+                "‖b − A x‖ / ‖b‖ = {residual:.1e} with the b of version {}, computed again; solved {} after the last acknowledgement",
                 format_count(result.version as usize),
                 format_duration(result.settle_time)
             ),
@@ -258,11 +258,11 @@ impl Demo {
             ),
         );
         let reported = end["relative_residual"].as_f64().unwrap_or(f64::NAN);
-        let found = systems::relative_residual(system, &stream.x);
+        let residual = systems::relative_residual(system, &stream.x);
         self.screen.check(
-            end["reason"] == "converged" && found <= TOLERANCE,
+            end["reason"] == "converged" && residual <= TOLERANCE,
             &format!(
-                "‖b − A x‖ / ‖b‖ = {found:.1e}, computed again from the x in the stream (the server said {reported:.1e})"
+                "‖b − A x‖ / ‖b‖ = {residual:.1e}, computed again from the x in the stream (the server said {reported:.1e})"
             ),
         );
     }
@@ -270,7 +270,7 @@ impl Demo {
 
 fn expect_stream(response: SolveResponse) -> Result<StreamSummary, DemoError> {
     match response {
-        SolveResponse::Stream(expect_stream) => Ok(expect_stream),
+        SolveResponse::Stream(summary) => Ok(summary),
         SolveResponse::Rejected { status, problem } => Err(DemoError::Rejected { status, problem }),
     }
 }

@@ -109,9 +109,9 @@ fn read_recording(arguments: &ReportArguments) -> Result<(Summary, ReportData), 
     let mut text = String::new();
     for number in 1.. {
         text.clear();
-        let read_recording = lines.read_line(&mut text).map_err(|error| with_path(&error))?;
+        let bytes_read = lines.read_line(&mut text).map_err(|error| with_path(&error))?;
         // What a server has not written to its end yet is for the next report.
-        if read_recording == 0 || !text.ends_with('\n') {
+        if bytes_read == 0 || !text.ends_with('\n') {
             break;
         }
         let line: RecordedLine = serde_json::from_str(&text).map_err(|error| {

@@ -273,7 +273,7 @@ pub fn run(arguments: &ServeArguments) -> ExitCode {
         Ok(tls) => http.tls = tls,
         Err(code) => return code,
     }
-    let keys = match arguments.validator.keys() {
+    let keys = match arguments.validator.keyring() {
         Ok(keys) => keys,
         Err(error) => {
             errln!("weir: {error}");

@@ -131,8 +131,8 @@ fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
 }
 
 pub(super) fn describe_violation(violation: &Violation) -> String {
-    let Violation { invariant, source: subject, detail } = violation;
-    format!("{invariant} does not hold for {subject}: {detail}\n  {}", invariant.description())
+    let Violation { invariant, source, detail } = violation;
+    format!("{invariant} does not hold for {source}: {detail}\n  {}", invariant.description())
 }
 
 pub(super) fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {

@@ -19,15 +19,15 @@ pub fn format_count(number: usize) -> String {
 
 /// Three significant digits with the unit that suits: `412 µs`, `1.25 ms`, `31.0 s`.
 pub fn format_duration(duration: Duration) -> String {
-    let format_duration = duration.as_secs_f64();
-    let (value, unit) = match format_duration {
-        below if below < 1e-3 => (format_duration * 1e6, "µs"),
-        below if below < 1.0 => (format_duration * 1e3, "ms"),
-        _ => (format_duration, "s"),
+    let seconds = duration.as_secs_f64();
+    let (value, unit) = match seconds {
+        magnitude if magnitude < 1e-3 => (seconds * 1e6, "µs"),
+        magnitude if magnitude < 1.0 => (seconds * 1e3, "ms"),
+        _ => (seconds, "s"),
     };
     let decimals = match value {
-        below if below < 10.0 => 2,
-        below if below < 100.0 => 1,
+        magnitude if magnitude < 10.0 => 2,
+        magnitude if magnitude < 100.0 => 1,
         _ => 0,
     };
     format!("{value:.decimals$} {unit}")

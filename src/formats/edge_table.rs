@@ -158,9 +158,9 @@ impl EdgeTable {
             add(to, from, -conductance);
         }
         let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
-        let to_system = LinearSystem::assemble(order as usize, order as usize, arrays, rhs)
+        let system = LinearSystem::assemble(order as usize, order as usize, arrays, rhs)
             .map_err(EdgeTableError::InvalidSystem)?;
-        Ok(NodalSystem { system: to_system, unknowns })
+        Ok(NodalSystem { system, unknowns })
     }
 
     /// What is fed into each unknown node beyond what leaves it along its edges, at these potentials. From differences of

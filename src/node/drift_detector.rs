@@ -20,20 +20,20 @@ pub struct DriftDetector {
 #[derive(Default)]
 struct ObservedSession {
     history: ResidualHistory,
-    watch: DriftMonitor,
+    monitor: DriftMonitor,
 }
 
 impl ObservedSession {
     /// The worst drift that there is, if any.
     fn observe(&mut self, observation: &Observe) -> Option<Drift> {
         if observation.is_new_run || !observation.growth_means_divergence {
-            self.watch = DriftMonitor::default();
+            self.monitor = DriftMonitor::default();
         }
         let mut trend = 0.0;
         for state in &observation.states {
             self.history.push(*state);
             if observation.growth_means_divergence {
-                trend = self.watch.observe(state.residual_norm);
+                trend = self.monitor.observe(state.residual_norm);
             }
         }
         let gap = Drift { kind: DriftKind::Gap, severity: observation.residual_gap };
@@ -52,7 +52,7 @@ impl Handler<Observe> for DriftDetector {
     fn handle(&mut self, observation: Observe, _: &mut Self::Context) {
         let observed = self.sessions.entry(observation.session).or_default();
         if let Some(drift) = observed.observe(&observation) {
-            observed.watch = DriftMonitor::default();
+            observed.monitor = DriftMonitor::default();
             // A session that is gone by now no longer drifts.
             observation.reply_to.do_send(DriftDetected(drift));
         }

@@ -62,7 +62,7 @@ impl Node {
                 None | Some(SessionError::Ended) => {
                     return Ok(handle.status.send(GetSessionStatus).await?);
                 }
-                Some(unavailable) => return Err(unavailable.into()),
+                Some(error) => return Err(error.into()),
             }
         }
     }

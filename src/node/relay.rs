@@ -205,7 +205,7 @@ impl Relay {
 
     /// The other nodes, as the store has named them last.
     fn other_nodes(&self) -> Vec<Peer> {
-        self.store.health.membership().map_or_else(Vec::new, |swarm| swarm.others)
+        self.store.health.membership().map_or_else(Vec::new, |membership| membership.others)
     }
 
     /// Has this lease renewed and the others read again: a node may have joined a moment ago.

@@ -380,19 +380,19 @@ impl SessionStore {
         self.store_activity.end();
         self.last_renewal_attempt =
             Moment::default().after(if renewal.is_ok() { sent } else { self.now() });
-        if let Ok(LeaseRenewal { local, peers, store_was_reset: is_new }) = renewal {
-            let has_others = !peers.is_empty();
-            let initial = || LeaseState::new(lease, sent, has_others);
+        if let Ok(LeaseRenewal { local, peers, store_was_reset }) = renewal {
+            let has_peers = !peers.is_empty();
+            let initial = || LeaseState::new(lease, sent, has_peers);
             let mut lease_state = self.lease_state.unwrap_or_else(initial);
-            self.is_verify_due |= lease_state.renew(sent, is_new, has_others);
+            self.is_verify_due |= lease_state.renew(sent, store_was_reset, has_peers);
             self.lease_state = Some(lease_state);
             if self.is_verify_due && !self.quarantine_remaining().is_zero() {
                 self.in_doubt.extend(self.owned.keys());
             }
             self.update_membership(Membership { lease_state, own: local, others: peers });
-            let disconnected = self.failed.iter().filter(|(_, error)| error.is_partitioned());
-            let disconnected: Vec<SessionId> = disconnected.map(|(session, _)| *session).collect();
-            for session in disconnected {
+            let partitioned = self.failed.iter().filter(|(_, error)| error.is_partitioned());
+            let partitioned: Vec<SessionId> = partitioned.map(|(session, _)| *session).collect();
+            for session in partitioned {
                 self.notify_session(session, &StorageError::DataLost);
             }
             if self.is_verify_due {
@@ -427,8 +427,8 @@ impl Handler<Persist> for SessionStore {
     type Result = ();
 
     fn handle(&mut self, message: Persist, ctx: &mut Self::Context) {
-        let Persist { session, record: payload, ticket, reply_to } = message;
-        let write = match payload {
+        let Persist { session, record: contents, ticket, reply_to } = message;
+        let write = match contents {
             _ if self.deleted.contains(&session) => {
                 return reply_to.do_send(PersistDone { ticket, result: Ok(()) });
             }

@@ -68,7 +68,7 @@ impl Handler<Verify> for Verifier {
             }
             Ok(Verification {
                 probe_id,
-                state,
+                probe: state,
                 is_exhaustive: is_exhaustive || escalated,
                 escalated,
             })
@@ -78,11 +78,11 @@ impl Handler<Verify> for Verifier {
 
 impl From<Verification> for VerificationResult {
     fn from(verification: Verification) -> Self {
-        let Verification { probe_id, state, is_exhaustive: checked_all, escalated } = verification;
+        let Verification { probe_id, probe, is_exhaustive, escalated } = verification;
         let ProbeResult { system_version, iteration, claim, verdict, is_being_corrected, elapsed } =
-            state;
+            probe;
         Self {
-            exhaustive: checked_all,
+            exhaustive: is_exhaustive,
             escalated,
             correction_applied: is_being_corrected,
             verification_time_ms: elapsed.as_secs_f64() * 1e3,

@@ -146,7 +146,7 @@ impl Corrector {
     pub fn decide(
         &mut self,
         drift: Drift,
-        remedies: AvailableCorrections,
+        available: AvailableCorrections,
         now: Duration,
     ) -> Option<Correction> {
         let refill =
@@ -162,7 +162,7 @@ impl Corrector {
             return Some(Correction::Repair);
         }
         let requested = self.tried.map(escalate).map_or(recommended, |next| next.max(recommended));
-        let decided = mildest_effective(requested, remedies);
+        let decided = mildest_effective(requested, available);
         self.tried = Some(decided);
         Some(decided)
     }
@@ -180,14 +180,14 @@ fn escalate(tried: Correction) -> Correction {
 }
 
 /// The mildest from `requested` on that changes anything.
-fn mildest_effective(requested: Correction, remedies: AvailableCorrections) -> Correction {
+fn mildest_effective(requested: Correction, available: AvailableCorrections) -> Correction {
     match requested {
         Correction::Measure => Correction::Measure,
-        Correction::Damp if remedies.can_damp => Correction::Damp,
-        Correction::Damp | Correction::Precondition if remedies.can_precondition => {
+        Correction::Damp if available.can_damp => Correction::Damp,
+        Correction::Damp | Correction::Precondition if available.can_precondition => {
             Correction::Precondition
         }
-        Correction::SwitchMethod if remedies.can_switch_method => Correction::SwitchMethod,
+        Correction::SwitchMethod if available.can_switch_method => Correction::SwitchMethod,
         Correction::Damp
         | Correction::Precondition
         | Correction::Restart
@@ -244,8 +244,8 @@ mod tests {
 
     #[test]
     fn ineffective_corrections_are_skipped() {
-        let decide = |remedies, severity| {
-            Corrector::default().decide(trend(severity), remedies, Duration::ZERO)
+        let decide = |available, severity| {
+            Corrector::default().decide(trend(severity), available, Duration::ZERO)
         };
         let krylov = AvailableCorrections { can_damp: false, ..ALL };
         assert_eq!(decide(krylov, 0.15), Some(Correction::Precondition));

@@ -57,17 +57,17 @@ impl StoreActivity {
 
 /// Numbers of frames and of versions that each life of a session has for itself: more than an hour of the
 /// fastest stream can use, and so few that 900,000 lives fit where a double counts exactly.
-const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
+const EPOCH_SIZE: u64 = 10_000_000_000;
 
 /// The number after which a session that was taken up for the `life`-th time goes on, so that none that was
 /// ever announced names anything else.
 pub fn epoch_start(epoch: u64) -> u64 {
-    epoch.saturating_mul(NUMBERS_PER_EPOCH)
+    epoch.saturating_mul(EPOCH_SIZE)
 }
 
 /// How often a session had been taken up when it came to this number.
 pub fn epoch_of(number: u64) -> u64 {
-    number / NUMBERS_PER_EPOCH
+    number / EPOCH_SIZE
 }
 
 /// The same where senders of changes wait for it.
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn epochs_are_disjoint_and_backoff_is_capped_at_30_seconds() {
-        assert_eq!(epoch_start(2) - epoch_start(1), NUMBERS_PER_EPOCH);
+        assert_eq!(epoch_start(2) - epoch_start(1), EPOCH_SIZE);
         assert!(epoch_start(900_000) < 1 << 53);
         let delays = [1, 2, 3, 5, 6, 40].map(|failures| retry_backoff(failures).as_secs());
         assert_eq!(delays, [1, 2, 4, 16, 30, 30]);

@@ -260,7 +260,7 @@ impl IdempotencyTable {
     /// Senders of whom something is forgotten.
     pub fn watermarks(&self) -> impl Iterator<Item = (&str, Watermark)> {
         let all = self.senders.iter().map(|(node, sender)| (&**node, sender.watermark));
-        all.filter(|(_, watermarks)| *watermarks != Watermark::default())
+        all.filter(|(_, watermark)| *watermark != Watermark::default())
     }
 
     /// Made again of [`sequences`](Self::sequences), [`forgotten`](Self::forgotten) and [`ids`](Self::ids).

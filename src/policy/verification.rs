@@ -95,9 +95,9 @@ impl Verdict {
         let mut samples: Vec<u64> = samples.collect();
         samples.sort_unstable();
         let mut components = vec![0.0; probes.len()];
-        let rows = samples.chunk_by(|one, next| one >> 32 == next >> 32).map(|same| {
-            let probed = probe_row((same[0] >> 32) as usize);
-            for sample in same {
+        let rows = samples.chunk_by(|one, next| one >> 32 == next >> 32).map(|row_samples| {
+            let probed = probe_row((row_samples[0] >> 32) as usize);
+            for sample in row_samples {
                 let component = &mut components[*sample as u32 as usize];
                 *component = max_abs(*component, probed.residual);
             }
@@ -190,12 +190,12 @@ impl Coverage {
     /// without regard to them: `1 − C(n − m, k) / C(n, k)`. O(min(k, m)).
     pub fn detection_probability(self, faulty: usize) -> f64 {
         let (n, k, m) = (self.order, self.rows, faulty.min(self.order));
-        let (few, many) = (k.min(m), k.max(m));
-        if few + many > n {
+        let (smaller, larger) = (k.min(m), k.max(m));
+        if smaller + larger > n {
             return 1.0;
         }
         // C(n − m, k) / C(n, k) is the same with k and m changed over.
-        let log_miss: f64 = (0..few).map(|j| (-(many as f64) / (n - j) as f64).ln_1p()).sum();
+        let log_miss: f64 = (0..smaller).map(|j| (-(larger as f64) / (n - j) as f64).ln_1p()).sum();
         -log_miss.exp_m1()
     }
 

@@ -98,11 +98,11 @@ impl RequestEnvelope {
     ///
     /// # Errors
     /// What could be read of them, and a problem that names every fault.
-    pub fn result(text: &str) -> Result<(MessageKind, Self), (Self, Box<Problem>)> {
+    pub fn read(text: &str) -> Result<(MessageKind, Self), (Self, Box<Problem>)> {
         let mut reader = JsonReader::new(text, "");
         let mut envelope = Self::default();
         let mut type_seen = false;
-        let result = reader.object("an object with `type`", |reader, name| match name {
+        let read = reader.object("an object with `type`", |reader, name| match name {
             "type" => {
                 type_seen = true;
                 envelope.kind = read_kind(reader)?;
@@ -120,7 +120,7 @@ impl RequestEnvelope {
             }
             _ => reader.skip(),
         });
-        let is_object = match result.and_then(|is_object| reader.finish().map(|()| is_object)) {
+        let is_object = match read.and_then(|is_object| reader.finish().map(|()| is_object)) {
             Ok(is_object) => is_object,
             Err(error) => return Err((envelope, Box::new(error.into()))),
         };
@@ -306,19 +306,19 @@ mod tests {
     #[test]
     fn type_field_may_appear_anywhere() {
         let text = r#"{"matrix": [[{"type": "x"}]], "request_id": 7, "type": "solve_request"}"#;
-        let (kind, envelope) = RequestEnvelope::result(text).unwrap();
+        let (kind, envelope) = RequestEnvelope::read(text).unwrap();
         assert_eq!(kind, MessageKind::SolveRequest);
         assert_eq!(envelope.request_id, Some(RequestId::Number(7)));
         for name in MessageKind::NAMES {
             let text = format!(r#"{{"type": "{name}"}}"#);
-            assert_eq!(RequestEnvelope::result(&text).unwrap().0.as_str(), name);
+            assert_eq!(RequestEnvelope::read(&text).unwrap().0.as_str(), name);
         }
     }
 
     #[test]
     fn invalid_message_keeps_its_request_id() {
         let rejected = |text: &str| {
-            let (envelope, problem) = RequestEnvelope::result(text).unwrap_err();
+            let (envelope, problem) = RequestEnvelope::read(text).unwrap_err();
             let pointer = problem.errors.first().map(|entry| entry.pointer.clone());
             (envelope.request_id.is_some(), problem.kind, pointer.unwrap_or_default())
         };
@@ -335,7 +335,7 @@ mod tests {
         assert_eq!(rejected(&format!("{{{id}, \"type\": }}")), (true, malformed, "/type".into()));
         let long = format!(r#"{{"type": "ping", "request_id": "{}"}}"#, "a".repeat(129));
         assert_eq!(rejected(&long), (false, invalid, "/request_id".into()));
-        let (_, problem) = RequestEnvelope::result(r#"{"type": "subscibe"}"#).unwrap_err();
+        let (_, problem) = RequestEnvelope::read(r#"{"type": "subscibe"}"#).unwrap_err();
         assert!(problem.detail.contains("did you mean \"subscribe\""), "{}", problem.detail);
     }
 

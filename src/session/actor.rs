@@ -304,11 +304,11 @@ impl Handler<QueryEntries> for Session {
     type Result = Cancellable<Result<EntriesResult, QueryError>>;
 
     fn handle(&mut self, request: QueryEntries, ctx: &mut Self::Context) -> Self::Result {
-        let entries = |result| match result {
-            QueryResult::Entries(state) => Some(state),
+        let extract = |result| match result {
+            QueryResult::Entries(entries) => Some(entries),
             QueryResult::Probes(_) | QueryResult::Matrix(_) => None,
         };
-        self.query(Query::Entries(request.0), entries, ctx)
+        self.query(Query::Entries(request.0), extract, ctx)
     }
 }
 
@@ -316,11 +316,11 @@ impl Handler<ProbeRows> for Session {
     type Result = Cancellable<Result<ProbeResult, QueryError>>;
 
     fn handle(&mut self, request: ProbeRows, ctx: &mut Self::Context) -> Self::Result {
-        let probes = |result| match result {
-            QueryResult::Probes(state) => Some(state),
+        let extract = |result| match result {
+            QueryResult::Probes(probes) => Some(probes),
             QueryResult::Entries(_) | QueryResult::Matrix(_) => None,
         };
-        self.query(Query::Probes(request.0), probes, ctx)
+        self.query(Query::Probes(request.0), extract, ctx)
     }
 }
 
@@ -328,11 +328,11 @@ impl Handler<QueryMatrix> for Session {
     type Result = Cancellable<Result<MatrixSnapshot, QueryError>>;
 
     fn handle(&mut self, _: QueryMatrix, ctx: &mut Self::Context) -> Self::Result {
-        let matrix = |result| match result {
-            QueryResult::Matrix(state) => Some(state),
+        let extract = |result| match result {
+            QueryResult::Matrix(matrix) => Some(matrix),
             QueryResult::Entries(_) | QueryResult::Probes(_) => None,
         };
-        self.query(Query::Matrix, matrix, ctx)
+        self.query(Query::Matrix, extract, ctx)
     }
 }
 
@@ -383,7 +383,7 @@ inputs! {
     QuantumDone: done => Input::QuantumDone(done.result);
     SetupDone: done => Input::SetupDone(done.finished);
     PersistDone: PersistDone { ticket, result } => Input::PersistDone { ticket, result };
-    DriftDetected: found => Input::DriftDetected(found.0);
+    DriftDetected: drift => Input::DriftDetected(drift.0);
     Subscribe: subscribe => Input::Subscribe(subscribe);
     SubscriberGone: gone => Input::SubscriberGone(gone.subscription, gone.cause);
     RequestCertificate: request => Input::Certificate(request);

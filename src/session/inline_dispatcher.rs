@@ -116,9 +116,10 @@ pub(crate) mod tests {
             // Two may wait.
             let waiting = QueueLength::default();
             let worker = inline.clone().recipient();
-            let runs =
+            let dispatcher =
                 InlineDispatcher::new(worker, waiting.clone(), 16, overflow.clone().recipient());
-            let send = |session| runs.send(small_quantum(session, inline.clone().recipient()));
+            let send =
+                |session| dispatcher.send(small_quantum(session, inline.clone().recipient()));
             (0..4).for_each(send);
             waiting.decrement();
             (4..6).for_each(send);
@@ -126,10 +127,11 @@ pub(crate) mod tests {
             while received.len() < 6 {
                 received.push(receiver.recv().await.expect("a run"));
             }
-            let (own, others): (Vec<_>, Vec<_>) =
+            let (inlined, overflowed): (Vec<_>, Vec<_>) =
                 received.iter().partition(|(worker_name, _)| *worker_name == "beside");
-            let sessions = |runs: Vec<(_, u128)>| runs.into_iter().map(|(_, session)| session);
-            assert!(sessions(own).eq([0, 1, 2, 4]) && sessions(others).eq([3, 5]));
+            let sessions =
+                |dispatcher: Vec<(_, u128)>| dispatcher.into_iter().map(|(_, session)| session);
+            assert!(sessions(inlined).eq([0, 1, 2, 4]) && sessions(overflowed).eq([3, 5]));
         });
     }
 }

@@ -291,7 +291,7 @@ pub enum Challenge {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verification {
     pub probe_id: ProbeId,
-    pub state: ProbeResult,
+    pub probe: ProbeResult,
     /// Whether the state was judged by all of its rows.
     pub is_exhaustive: bool,
     /// It was because rows that were drawn or named asked for it.

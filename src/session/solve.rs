@@ -288,12 +288,12 @@ impl Solve {
             }
             let should_defer = |edits| self.solver.should_defer(edits);
             let has_output = has_output || !reports.is_empty();
-            let spent = budget.is_exhausted(stopwatch.elapsed(), has_output, should_defer)
+            let is_exhausted = budget.is_exhausted(stopwatch.elapsed(), has_output, should_defer)
                 || reports.len() >= MAX_REPORTS;
             let is_done =
                 step == StepOutcome::Settled || !self.has_work() || self.setup_job.is_some();
             let is_over = is_done || self.lane() != lane || !self.fits_budget(budget);
-            if spent || is_over || cancel.is_cancelled() {
+            if is_exhausted || is_over || cancel.is_cancelled() {
                 return None;
             }
         }

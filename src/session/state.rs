@@ -89,7 +89,7 @@ pub struct State {
     has_solved: bool,
     /// The node has no memory for it. It leaves for the store when its solve is back.
     must_evict: bool,
-    runs: RunCostEstimator,
+    run_costs: RunCostEstimator,
     setup: PendingSetup,
     log: UpdateLog,
     feed: PendingFeed,
@@ -240,7 +240,7 @@ impl State {
             stuck_reason: None,
             has_solved: false,
             must_evict: false,
-            runs: RunCostEstimator::default(),
+            run_costs: RunCostEstimator::default(),
             setup: PendingSetup::None,
             log,
             feed: PendingFeed::default(),
@@ -396,7 +396,7 @@ impl State {
         self.published.system_version = solve.system_version();
         self.progress.iteration = solve.solver().iteration();
         self.progress.settled_version = solve.settled_version();
-        self.runs.record(solve.flops() - self.progress.flops, solve.solver().is_settled());
+        self.run_costs.record(solve.flops() - self.progress.flops, solve.solver().is_settled());
         self.progress.flops = solve.flops();
         // A change that came early has it live before its first solve was over.
         self.has_solved |= solve.solver().is_settled();
@@ -439,13 +439,13 @@ impl State {
         let lane = solve.lane().max(solve.query_lane(&queries));
         let (setup, mut recording) = (self.setup.take_finished(), self.log.recording());
         recording.updates |= self.certification.is_some();
-        let has_more =
+        let has_other_work =
             !queries.is_empty() || setup.is_some() || correction.is_some() || recording.checkpoint;
-        let demand = match self.stream.live && !has_more {
-            true => update_demand(&solve, &updates),
+        let workload = match self.stream.live && !has_other_work {
+            true => update_workload(&solve, &updates),
             false => Workload::Other,
         };
-        let lane = self.runs.lane(lane, demand);
+        let lane = self.run_costs.lane(lane, workload);
         self.lifecycle.mark_on_worker(match (lane, solve.stage()) {
             (Lane::Heavy, Stage::Setup) => WorkerTask::Setup,
             (Lane::Heavy, Stage::Iterating) | (Lane::Inline | Lane::Short, _) => {
@@ -547,7 +547,7 @@ impl State {
 }
 
 /// What a quantum has to do that brings changes alone.
-fn update_demand(solve: &Solve, updates: &[SourcedUpdate]) -> Workload {
+fn update_workload(solve: &Solve, updates: &[SourcedUpdate]) -> Workload {
     // A withdrawal does not show how many entries it changes.
     let withdraws = |update: &SourcedUpdate| update.report.as_ref().is_some_and(|it| it.withdraws);
     if solve.has_work() || updates.iter().any(withdraws) {

@@ -395,9 +395,10 @@ impl UpdateLog {
         let reports = updates.iter().filter_map(|update| update.report.as_ref());
         store.logged_bytes +=
             reports.map(|it| (REPORT_BYTES + EDIT_BYTES * it.costs.len()) as u64).sum::<u64>();
-        let is_long = durability::needs_checkpoint(store.logged_bytes, store.checkpoint_bytes);
+        let is_checkpoint_due =
+            durability::needs_checkpoint(store.logged_bytes, store.checkpoint_bytes);
         // Not before the last one has been written.
-        store.wants_checkpoint |= is_long && store.bytes_in_flight == 0;
+        store.wants_checkpoint |= is_checkpoint_due && store.bytes_in_flight == 0;
         let ticket = store.next_ticket(edits, now);
         if !cursors.is_empty() {
             store.cursor_ticket = ticket;
@@ -506,14 +507,14 @@ impl UpdateLog {
     /// The store has failed once more: whether that is new, and when it is to be tried again, unless that is known.
     pub fn record_failure(&mut self) -> (bool, Option<Duration>) {
         let store = &mut self.store;
-        let is_new = store.failures == 0;
+        let is_first_failure = store.failures == 0;
         store.failures = store.failures.saturating_add(1);
         let was_retrying = mem::replace(&mut store.is_retrying, true);
         let backoff = match store.defers_replies {
             true => durability::RETRY_DELAY_WITH_WAITERS,
             false => durability::retry_backoff(store.failures),
         };
-        (is_new, (!was_retrying).then_some(backoff))
+        (is_first_failure, (!was_retrying).then_some(backoff))
     }
 
     /// The store may be back.

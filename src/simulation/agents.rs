@@ -72,7 +72,7 @@ impl Agents {
                     ("liar", false_value, 1.0)
                 };
                 let rows = 0..REPORTED_ROWS.min(self.order) as u32;
-                let run = CostReport {
+                let agent_report = CostReport {
                     agent: format!("{}/{kind}-{agent}", self.label),
                     sent_at: Some(round.into()),
                     confidence,
@@ -81,7 +81,7 @@ impl Agents {
                         .collect(),
                     ..CostReport::default()
                 };
-                let Some(applied) = self.deliver(run).await else { return };
+                let Some(applied) = self.deliver(agent_report).await else { return };
                 let version = applied.version;
                 if let Some(latest) = honest.get_mut(usize::from(agent)) {
                     *latest = Some(applied);

@@ -155,8 +155,8 @@ impl Auditor {
                 detail.map(|detail| (invariant, detail + &suffix)),
             );
         };
-        for line in trace.entries() {
-            let TraceEntry::Event(Record { node, event, .. }) = line else { continue };
+        for entry in trace.entries() {
+            let TraceEntry::Event(Record { node, event, .. }) = entry else { continue };
             match event {
                 Event::SessionRestored { session, durable_version, epoch } => {
                     state

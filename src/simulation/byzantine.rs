@@ -165,18 +165,22 @@ impl Interceptor {
             }
             Message::Request(id, mut request) => {
                 let peer = self.peer.expect("who asks has connected");
-                let mut tasks = self.propose_stale_epochs(peer);
+                let mut operations = self.propose_stale_epochs(peer);
                 if let Operation::Validator(_, ValidatorRequest::Validate(proposal)) =
                     request.operation.clone()
                 {
-                    tasks.extend(self.rewrite_proposal(peer, proposal));
-                    request.operation = tasks.pop().expect("there is a proposal");
+                    operations.extend(self.rewrite_proposal(peer, proposal));
+                    request.operation = operations.pop().expect("there is a proposal");
                 }
                 let call = |operation| {
                     self.last_call.0 -= 1;
                     Message::Request(self.last_call, Request { operation, ..request.clone() })
                 };
-                tasks.into_iter().map(call).chain([Message::Request(id, request.clone())]).collect()
+                operations
+                    .into_iter()
+                    .map(call)
+                    .chain([Message::Request(id, request.clone())])
+                    .collect()
             }
             other => vec![other],
         }
@@ -235,11 +239,11 @@ impl Interceptor {
         let signed = auditor.latest_votes(peer).remove(&session);
         let signed =
             signed.filter(|signed| epoch_of(signed.system_version.0) == epoch_of(version.0));
-        let (target, tasks) = match (fault, &signed) {
+        let (target, operations) = match (fault, &signed) {
             (FalseSolution, _) => {
                 let mut x = proposal.x.to_vec();
                 x[0] += SOLUTION_ERROR;
-                (statement, vec![self.check_task(statement.clone(), x)])
+                (statement, vec![self.validate_operation(statement.clone(), x)])
             }
             // Over eight versions, each subset of three witnesses gets the other system.
             (Equivocation, _) if version.0 >> (peer.0 % 3) & 1 == 1 => {
@@ -254,13 +258,13 @@ impl Interceptor {
         };
         auditor.observe_owner_fault(target, self.adversary.clock.now());
         self.record_fault(fault, target, &format!("to {peer}"));
-        tasks
+        operations
     }
 
     /// Asks for a vote in the life before the latest in which the peer is known to have signed, for each session.
     fn propose_stale_epochs(&mut self, peer: NodeId) -> Vec<Operation> {
         let Some(fault) = self.active_fault(&[FaultKind::StaleEpoch]) else { return vec![] };
-        let mut tasks = vec![];
+        let mut operations = vec![];
         for (session, signed) in self.adversary.auditor.latest_votes(peer) {
             let earlier =
                 epoch_start(epoch_of(signed.system_version.0)).checked_sub(1).map(SystemVersion);
@@ -269,10 +273,10 @@ impl Interceptor {
                 let statement = Statement { system_version, ..signed };
                 self.adversary.auditor.observe_stale_epoch(&statement);
                 self.record_fault(fault, &statement, &format!("to {peer}"));
-                tasks.extend(self.forge(&statement));
+                operations.extend(self.forge(&statement));
             }
         }
-        tasks
+        operations
     }
 
     /// A copy of `I x = 1` under the version of this statement, and a true claim about it.
@@ -289,16 +293,16 @@ impl Interceptor {
         };
         let system = LinearSystem::new(matrix, ones.clone()).expect("it is square and finite");
         self.adversary.auditor.observe_forged_system(&statement, &system);
-        let store_replica =
+        let install_replica =
             ValidatorRequest::InstallReplica(statement.system_version, Replica::from(system));
         [
-            Operation::Validator(statement.session_id, store_replica),
-            self.check_task(statement, ones),
+            Operation::Validator(statement.session_id, install_replica),
+            self.validate_operation(statement, ones),
         ]
     }
 
     /// Proposes that the statement holds of this `x`.
-    fn check_task(&self, statement: Statement, x: Vec<f64>) -> Operation {
+    fn validate_operation(&self, statement: Statement, x: Vec<f64>) -> Operation {
         let (statement, x) =
             (Statement { solution_digest: vector_digest(&x), ..statement }, Arc::new(x));
         self.adversary.auditor.observe_solution(&x);

@@ -43,7 +43,7 @@ impl ReferenceModel {
 
     /// Makes a change that the session has accepted.
     pub fn apply(&mut self, update: &Update) {
-        let new_value = |apply: Change, current: f64| match apply {
+        let new_value = |change: Change, current: f64| match change {
             Change::Set(value) => value,
             Change::Add(added) => current + added,
         };

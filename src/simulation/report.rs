@@ -168,8 +168,8 @@ impl ReportBuilder {
         }
     }
 
-    fn apply(&mut self, at: Moment, apply: &RecordedEvent) {
-        match apply {
+    fn apply(&mut self, at: Moment, event: &RecordedEvent) {
+        match event {
             RecordedEvent::SessionOpened { session, .. } => {
                 self.begin_span(*session, "session", at)
             }
@@ -331,7 +331,7 @@ impl ReportBuilder {
             Participant::Session(session) => name(session),
             Participant::Worker(worker) => worker.clone(),
         };
-        let spans = merged(std::mem::take(&mut self.spans), now.since(from));
+        let spans = merge_spans(std::mem::take(&mut self.spans), now.since(from));
         let spans = spans.iter().map(|span| SpanData {
             lane: span.session.as_ref().map_or_else(|| "faults".to_owned(), name),
             kind: span.kind,
@@ -373,7 +373,7 @@ impl ReportBuilder {
 }
 
 /// What a session does again and again with hardly a pause is told of as one piece.
-fn merged(spans: Vec<Span>, window: Duration) -> Vec<Span> {
+fn merge_spans(spans: Vec<Span>, window: Duration) -> Vec<Span> {
     let min_gap = window / MAX_POINTS as u32;
     let mut latest: BTreeMap<(SessionId, &'static str), usize> = BTreeMap::new();
     let mut merged: Vec<Span> = vec![];

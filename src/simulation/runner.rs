@@ -371,7 +371,7 @@ impl Simulation {
             let own = scenario
                 .faults
                 .iter()
-                .filter(|failure| failure.node == node && !failure.kind.is_byzantine())
+                .filter(|fault| fault.node == node && !fault.kind.is_byzantine())
                 .copied()
                 .collect();
             let machine = machine.clone();

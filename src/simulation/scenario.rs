@@ -232,13 +232,13 @@ impl Scenario {
         let entropy = Entropy::seeded(seed, NodeId::default());
         let nodes = entropy.stream("nodes").random_range(self.nodes..=self.node_limit());
         let mut faults = self.faults.clone();
-        if let Some(instantiate) = self.random_faults {
+        if let Some(random) = self.random_faults {
             let applicable: Vec<_> =
                 FaultKind::applicable(nodes, self.node.store.is_some()).collect();
-            faults.extend(instantiate.sample(nodes, &applicable, &mut entropy.stream("faults")));
+            faults.extend(random.sample(nodes, &applicable, &mut entropy.stream("faults")));
         }
-        if let Some(instantiate) = self.random_byzantine_faults {
-            faults.extend(instantiate.sample(
+        if let Some(random) = self.random_byzantine_faults {
+            faults.extend(random.sample(
                 (nodes - 1) / 3,
                 &FaultKind::BYZANTINE,
                 &mut entropy.stream("lies"),

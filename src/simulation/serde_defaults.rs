@@ -12,7 +12,7 @@ pub(super) fn serialize_non_default<T: Default + Serialize, S: Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     let to_fields = |value: &T| match serde_json::to_value(value) {
-        Ok(serde_json::Value::Object(to_fields)) => Ok(to_fields),
+        Ok(serde_json::Value::Object(object)) => Ok(object),
         Ok(other) => Err(serde::ser::Error::custom(format!("{other} has no members"))),
         Err(error) => Err(serde::ser::Error::custom(error)),
     };

@@ -273,13 +273,13 @@ impl Store {
     pub fn damage(&self, damage: Damage) -> bool {
         let mut contents = self.contents();
         let Contents { rng, sessions, .. } = &mut *contents;
-        let mut entry: Vec<&mut SessionEntry> =
+        let mut candidates: Vec<&mut SessionEntry> =
             sessions.values_mut().filter(|it| !it.has_ended).collect();
-        if entry.is_empty() {
+        if candidates.is_empty() {
             return false;
         }
-        let index = rng.random_range(0..entry.len());
-        let entry = &mut entry[index];
+        let index = rng.random_range(0..candidates.len());
+        let entry = &mut candidates[index];
         let records = 1 + entry.updates.len();
         let record = match rng.random_range(0..records) {
             0 => &mut entry.snapshot,

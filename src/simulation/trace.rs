@@ -98,8 +98,8 @@ impl Trace {
     }
 
     /// Lets a session appear under its scenario's name.
-    pub fn name_session(&self, session: SessionId, name_session: &str) {
-        self.with(|inner| inner.log.names.insert(session, name_session.to_owned()));
+    pub fn name_session(&self, session: SessionId, name: &str) {
+        self.with(|inner| inner.log.names.insert(session, name.to_owned()));
     }
 
     /// Notes what a client did or saw.
@@ -109,12 +109,12 @@ impl Trace {
     }
 
     /// Notes what a client was told.
-    pub fn log_frame(&self, at: Moment, source: &str, log_frame: &Arc<Frame>) {
-        let log_frame = match entry_count(log_frame) > MAX_TRACED_ENTRIES {
-            true => Arc::new(without_entries(log_frame)),
-            false => Arc::clone(log_frame),
+    pub fn log_frame(&self, at: Moment, source: &str, frame: &Arc<Frame>) {
+        let frame = match entry_count(frame) > MAX_TRACED_ENTRIES {
+            true => Arc::new(without_entries(frame)),
+            false => Arc::clone(frame),
         };
-        let entry = TraceEntry::Frame { at, source: source.to_owned(), frame: log_frame };
+        let entry = TraceEntry::Frame { at, source: source.to_owned(), frame };
         self.with(|inner| inner.log.entries.push(entry));
     }
 

@@ -39,7 +39,7 @@ struct Subscriber {
     frames: FrameSender,
     include_solution: bool,
     /// Is sent nothing any more. By mistake only.
-    is_forgotten: Cell<bool>,
+    is_starved: Cell<bool>,
 }
 
 /// What a listener that was added has got.
@@ -86,7 +86,7 @@ impl Publisher {
         include_solution: bool,
         from: Option<FrameSequence>,
     ) -> CatchUp {
-        let subscriber = Subscriber { frames, include_solution, is_forgotten: Cell::new(false) };
+        let subscriber = Subscriber { frames, include_solution, is_starved: Cell::new(false) };
         let epoch_start = self
             .sequence_jump
             .filter(|(end, first)| from.is_some_and(|from| (*end..=*first).contains(&from)));
@@ -105,8 +105,8 @@ impl Publisher {
                     };
                     subscriber.frames.replay(missed, self.environment.node);
                     // Its `x` is another than this life began with, so it needs the present one.
-                    let is_new = epoch_start.is_some() && self.end_frame().is_none();
-                    (vec![], if is_new { CatchUp::Fresh } else { CatchUp::Resumed })
+                    let needs_snapshot = epoch_start.is_some() && self.end_frame().is_none();
+                    (vec![], if needs_snapshot { CatchUp::Fresh } else { CatchUp::Resumed })
                 }
                 None => self.backlog_after_gap(from),
             },
@@ -249,9 +249,9 @@ impl Subscriber {
     fn send(&self, batch: &[Arc<PublishedFrames>], environment: &Environment) {
         for published in batch {
             if environment.has_seeded_bug(SeededBug::StarvesSlowSubscribers) {
-                self.is_forgotten.set(self.is_forgotten.get() || self.frames.is_lagging());
+                self.is_starved.set(self.is_starved.get() || self.frames.is_lagging());
             }
-            if self.is_forgotten.get() {
+            if self.is_starved.get() {
                 return;
             }
             if environment.has_seeded_bug(SeededBug::DropsFrames) && self.frames.is_lagging() {

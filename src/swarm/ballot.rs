@@ -56,11 +56,11 @@ impl Ballot {
 
     /// Counts the one answer of a witness. Gives its vote, if the witness itself has signed that.
     pub fn record(&mut self, response: ValidatorResult, validators: &ValidatorSet) -> Option<Vote> {
-        let result = &mut self.results[response.validator];
-        assert_eq!(result.outcome, ValidatorOutcome::TimedOut);
-        result.replica_fetched = response.replica_fetched;
+        let report = &mut self.results[response.validator];
+        assert_eq!(report.outcome, ValidatorOutcome::TimedOut);
+        report.replica_fetched = response.replica_fetched;
         let is_own =
-            |vote: &Vote| vote.signed.validator == result.validator || self.counts_signer_twice;
+            |vote: &Vote| vote.signed.validator == report.validator || self.counts_signer_twice;
         let vote = match response.reply {
             Some(ValidatorReply::Voted(vote))
                 if is_own(&vote) && vote.has_valid_signature(validators) =>
@@ -68,7 +68,7 @@ impl Ballot {
                 *vote
             }
             other => {
-                result.outcome = other
+                report.outcome = other
                     .map_or(ValidatorOutcome::Unreachable, |other| outcome_without_vote(&other));
                 return None;
             }
@@ -76,14 +76,14 @@ impl Ballot {
         // By their bytes: as numbers, −0 and 0 are equal.
         let matches_proposal = vote.statement.signed_bytes(vote.stance)
             == self.proposal.statement.signed_bytes(vote.stance);
-        result.outcome = match vote.stance {
+        report.outcome = match vote.stance {
             VoteKind::Confirmed if matches_proposal => ValidatorOutcome::Confirmed,
             VoteKind::Refuted if matches_proposal => ValidatorOutcome::Refuted,
             VoteKind::Confirmed | VoteKind::Refuted | VoteKind::Proposed => {
                 ValidatorOutcome::Invalid
             }
         };
-        match result.outcome == ValidatorOutcome::Confirmed {
+        match report.outcome == ValidatorOutcome::Confirmed {
             true => self.confirmations.push(vote.clone()),
             false => self.objections.push(vote.clone()),
         }

@@ -381,7 +381,7 @@ impl ConsensusCoordinator {
         respond: &Result<Certification, QueryError>,
         ctx: &mut Context<Self>,
     ) {
-        for (_, Client { request, reply: caller, deadline, .. }) in
+        for (_, Client { request, reply: reply_to, deadline, .. }) in
             self.clients.extract_if(.., |id, client| predicate(*id, client))
         {
             ctx.cancel_future(deadline);
@@ -390,7 +390,7 @@ impl ConsensusCoordinator {
                 respond.iter_mut().flat_map(|it| &mut it.certificate).for_each(|it| it.x = None);
             }
             // Who has gone by now needs no answer.
-            drop(caller.send(respond));
+            drop(reply_to.send(respond));
         }
     }
 

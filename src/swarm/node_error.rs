@@ -91,7 +91,7 @@ impl From<NodeError> for SessionError {
                 Self::StoreUnavailable
             }
             NodeError::Unreachable { owner } => Self::Unreachable(owner),
-            NodeError::Unavailable(QueryError::Session(unavailable)) => unavailable,
+            NodeError::Unavailable(QueryError::Session(inner)) => inner,
             NodeError::Unavailable(_)
             | NodeError::RelayFailed
             | NodeError::SolutionUnavailable(_)
@@ -101,21 +101,13 @@ impl From<NodeError> for SessionError {
 }
 
 impl From<SessionError> for NodeError {
-    fn from(unavailable: SessionError) -> Self {
-        if unavailable == SessionError::Stopped {
-            Self::Stopped
-        } else {
-            Self::Unavailable(unavailable.into())
-        }
+    fn from(error: SessionError) -> Self {
+        if error == SessionError::Stopped { Self::Stopped } else { Self::Unavailable(error.into()) }
     }
 }
 
 impl From<NodeError> for QueryError {
     fn from(error: NodeError) -> Self {
-        if let NodeError::Unavailable(unavailable) = error {
-            unavailable
-        } else {
-            Self::Session(error.into())
-        }
+        if let NodeError::Unavailable(inner) = error { inner } else { Self::Session(error.into()) }
     }
 }

@@ -60,11 +60,11 @@ impl TempFiles {
     }
 
     /// `NAME.mtx` with `NAME_b.mtx` beside it.
-    fn write_system(&self, name: &str, write_system: &LinearSystem) -> String {
+    fn write_system(&self, name: &str, system: &LinearSystem) -> String {
         let path = self.path(&format!("{name}.mtx"));
-        write_matrix(&mut fs::File::create(&path).unwrap(), write_system.matrix(), &[]).unwrap();
+        write_matrix(&mut fs::File::create(&path).unwrap(), system.matrix(), &[]).unwrap();
         let rhs = self.path(&format!("{name}_b.mtx"));
-        write_vector(&mut fs::File::create(rhs).unwrap(), write_system.rhs(), &[]).unwrap();
+        write_vector(&mut fs::File::create(rhs).unwrap(), system.rhs(), &[]).unwrap();
         path.to_str().unwrap().to_owned()
     }
 }

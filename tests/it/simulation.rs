@@ -28,15 +28,15 @@ use crate::sweep::sample_or_full;
 
 const CONSTANT_STORM: &str = include_str!("../../scenarios/storm.yaml");
 const DRIFT: &str = include_str!("../../scenarios/drift.yaml");
-const MEMORY: &str = include_str!("../../scenarios/memory_corruption.yaml");
-const HOSTILE_COSTS: &str = include_str!("../../scenarios/adversarial_updates.yaml");
+const MEMORY_CORRUPTION: &str = include_str!("../../scenarios/memory_corruption.yaml");
+const ADVERSARIAL_UPDATES: &str = include_str!("../../scenarios/adversarial_updates.yaml");
 const SWARM_OWNERS: &str = include_str!("../../scenarios/swarm_owners.yaml");
 const BYZANTINE: &str = include_str!("../../scenarios/byzantine.yaml");
 const SWARM_DAY: &str = include_str!("../../scenarios/swarm_day.yaml");
 const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
 const CRASH: &str = include_str!("../../scenarios/crash.yaml");
 const MIXED_FAULTS: &str = include_str!("../../scenarios/mixed_faults.yaml");
-const CLIENT_LEAVES: &str = include_str!("../../scenarios/client_disconnect.yaml");
+const CLIENT_DISCONNECT: &str = include_str!("../../scenarios/client_disconnect.yaml");
 
 /// With which each of its corrections is seen.
 const DRIFT_SEED: u64 = 43;
@@ -94,7 +94,7 @@ fn solution_count(trace: &TraceLog, session: &str) -> usize {
 
 #[test]
 fn client_disconnect_ends_only_its_own_session() {
-    let outcome = run(CLIENT_LEAVES, 1);
+    let outcome = run(CLIENT_DISCONNECT, 1);
     assert_eq!((outcome.clients_done, outcome.clients), (2, 2));
     assert_eq!(session_end(&outcome.trace, "hasty").1, EndReason::SubscriberDisconnected);
     assert_eq!(session_end(&outcome.trace, "patient").1, EndReason::Converged);
@@ -102,17 +102,17 @@ fn client_disconnect_ends_only_its_own_session() {
 
 #[test]
 fn trace_is_determined_by_seed() {
-    let traces = [7, 7, 8].map(|seed| run(CLIENT_LEAVES, seed).trace);
+    let traces = [7, 7, 8].map(|seed| run(CLIENT_DISCONNECT, seed).trace);
     assert_eq!(traces[0], traces[1]);
     assert_ne!(traces[0], traces[2]);
 }
 
 #[test]
 fn trace_is_identical_across_threads() {
-    let baseline = run(CLIENT_LEAVES, 3).trace;
+    let baseline = run(CLIENT_DISCONNECT, 3).trace;
     let traces: Vec<TraceLog> = std::thread::scope(|threads| {
         let handles: Vec<_> =
-            (0..3).map(|_| threads.spawn(|| run(CLIENT_LEAVES, 3).trace)).collect();
+            (0..3).map(|_| threads.spawn(|| run(CLIENT_DISCONNECT, 3).trace)).collect();
         handles.into_iter().map(|handle| handle.join().unwrap()).collect()
     });
     assert!(traces.iter().all(|trace| *trace == baseline));
@@ -121,9 +121,9 @@ fn trace_is_identical_across_threads() {
 #[test]
 fn work_takes_simulated_time() {
     let slower =
-        CLIENT_LEAVES.replace("workers: 1", "workers: 1\n  picoseconds_per_nonzero: 15000");
+        CLIENT_DISCONNECT.replace("workers: 1", "workers: 1\n  picoseconds_per_nonzero: 15000");
     let ended = |text| session_end(&run(text, 1).trace, "patient").0.nanoseconds();
-    let (fast, slow) = (ended(CLIENT_LEAVES), ended(&slower));
+    let (fast, slow) = (ended(CLIENT_DISCONNECT), ended(&slower));
     assert!(slow > 3 * fast, "{slow} ns against {fast} ns");
 }
 
@@ -178,7 +178,7 @@ fn uncorrected_solves_fail_or_take_far_longer() {
 
 #[test]
 fn memory_corruption_is_repaired_or_reported() {
-    let trace = run(MEMORY, 1).trace;
+    let trace = run(MEMORY_CORRUPTION, 1).trace;
     let expected = [
         (Correction::Restart, Cause::Drift(DriftKind::Untracked)),
         (Correction::Repair, Cause::Drift(DriftKind::Corrupted)),
@@ -230,7 +230,7 @@ fn periodic_verification_is_cheap_and_has_no_false_alarms() {
     assert_eq!((outcome.clients_done, outcome.clients), (2, 2));
     let live = verifications(&outcome.trace, "live");
     let quantum_ms = |record: &Record| match record.event {
-        Event::QuantumDone { elapsed: quantum_ms, .. } => Some(quantum_ms.as_secs_f64() * 1e3),
+        Event::QuantumDone { elapsed, .. } => Some(elapsed.as_secs_f64() * 1e3),
         _ => None,
     };
     let work_ms: f64 = outcome.trace.events_of("live").filter_map(quantum_ms).sum();
@@ -275,7 +275,7 @@ fn last_end_reason(trace: &TraceLog, session: &str) -> Option<EndReason> {
 
 #[test]
 fn slow_subscriber_gets_conflated_updates_and_end_frame() {
-    let slow = CLIENT_LEAVES
+    let slow = CLIENT_DISCONNECT
         .replace("update_every: 500", "update_every: 1")
         .replace("disconnects_at: 6 ms", "pause: 300 ms");
     let trace = run(&slow, 1).trace;
@@ -289,7 +289,7 @@ fn slow_subscriber_gets_conflated_updates_and_end_frame() {
 
 #[test]
 fn stalled_subscriber_is_disconnected() {
-    let stalled = CLIENT_LEAVES
+    let stalled = CLIENT_DISCONNECT
         .replace("workers: 1", "workers: 1\n  stall_timeout: 100 ms")
         .replace("update_every: 500", "update_every: 1")
         .replace("disconnects_at: 6 ms", "pause: 1 s");
@@ -302,7 +302,7 @@ fn stalled_subscriber_is_disconnected() {
 
 #[test]
 fn quiet_session_sends_heartbeats() {
-    let silent = CLIENT_LEAVES
+    let silent = CLIENT_DISCONNECT
         .replace("workers: 1", "workers: 1\n  heartbeat_interval: 1 ms")
         .replace("update_every: 500", "update_every: 100000")
         .replace("disconnects_at: 6 ms", "disconnects_at: 9 ms");
@@ -313,7 +313,7 @@ fn quiet_session_sends_heartbeats() {
 
 #[test]
 fn time_budget_ends_solve_with_a_solution() {
-    let budget = CLIENT_LEAVES.replace("update_every: 500", "time_budget: 3 ms");
+    let budget = CLIENT_DISCONNECT.replace("update_every: 500", "time_budget: 3 ms");
     let trace = run(&budget, 1).trace;
     assert_eq!(last_end_reason(&trace, "hasty"), Some(EndReason::TimeBudget));
     assert_eq!(solution_count(&trace, "hasty"), 1);
@@ -344,13 +344,13 @@ sessions:
 
 /// When each session with this prefix ended, ascending.
 fn end_times(trace: &TraceLog, prefix: &str) -> Vec<Duration> {
-    let is_match = |line: &&TraceEntry| {
+    let is_match = |entry: &&TraceEntry| {
         let is_end =
-            matches!(line, TraceEntry::Event(Record { event: Event::SessionEnded { .. }, .. }));
-        is_end && trace.session(line).is_some_and(|name| name.starts_with(prefix))
+            matches!(entry, TraceEntry::Event(Record { event: Event::SessionEnded { .. }, .. }));
+        is_end && trace.session(entry).is_some_and(|name| name.starts_with(prefix))
     };
     let end_times = trace.entries().iter().filter(is_match);
-    end_times.map(|line| line.at().since(Moment::default())).collect()
+    end_times.map(|entry| entry.at().since(Moment::default())).collect()
 }
 
 fn check_fairness(count: usize) {
@@ -389,7 +389,7 @@ fn one_huge_system_does_not_starve_small_ones() {
 
 #[test]
 fn run_reports_unserved_clients_at_time_limit() {
-    let short_limit = CLIENT_LEAVES.replace("time_limit: 2 s", "time_limit: 3 ms");
+    let short_limit = CLIENT_DISCONNECT.replace("time_limit: 2 s", "time_limit: 3 ms");
     let outcome = run(&short_limit, 1);
     assert_eq!((outcome.clients_done, outcome.clients), (1, 2));
     let unserved = outcome.findings.violations.iter();
@@ -607,14 +607,14 @@ fn simulate_command_reproduces_trace_exactly() {
     let (code, trace, summary) = weir_simulate(&shipped.join("client_disconnect.yaml"), "1");
     assert_eq!(code, Some(0), "{summary}");
     assert!(summary.contains("all 2 clients came to their end"), "{summary}");
-    assert_eq!(trace, *run(CLIENT_LEAVES, 1).trace);
+    assert_eq!(trace, *run(CLIENT_DISCONNECT, 1).trace);
 }
 
 #[test]
 fn simulate_command_locates_scenario_errors() {
     let directory = tempfile::tempdir().unwrap();
     let invalid = directory.path().join("wrong.yaml");
-    std::fs::write(&invalid, CLIENT_LEAVES.replace("side: 12", "sides: 12")).unwrap();
+    std::fs::write(&invalid, CLIENT_DISCONNECT.replace("side: 12", "sides: 12")).unwrap();
     let (code, trace, error) = weir_simulate(&invalid, "1");
     assert_eq!((code, trace.as_str()), (Some(2), ""));
     assert!(error.contains("wrong.yaml") && error.contains("sides"), "{error}");
@@ -665,9 +665,9 @@ fn constant_storm_reports_earlier_versions_as_settled() {
 /// What befell the nodes and the sessions of a world, and what clients did about it, in order. Nothing in it
 /// depends on how fast or how exact the numerics are.
 fn outline(trace: &TraceLog) -> String {
-    let format_line = |line: &TraceEntry| {
-        let session = trace.session(line).unwrap_or_default();
-        let (source, message) = match line {
+    let format_entry = |entry: &TraceEntry| {
+        let session = trace.session(entry).unwrap_or_default();
+        let (source, message) = match entry {
             TraceEntry::Event(Record { node, event, .. }) => {
                 let message = match event {
                     Event::QuantumFailed { .. } => format!("a worker fails with {session}"),
@@ -696,7 +696,7 @@ fn outline(trace: &TraceLog) -> String {
         };
         Some(format!("{source:<15} {message}\n"))
     };
-    trace.entries().iter().filter_map(format_line).collect()
+    trace.entries().iter().filter_map(format_entry).collect()
 }
 
 #[test]
@@ -744,7 +744,7 @@ fn unmet_expectation_is_a_violation() {
 
 #[test]
 fn updates_arrive_in_bursts() {
-    let trace = run(HOSTILE_COSTS, 1).trace;
+    let trace = run(ADVERSARIAL_UPDATES, 1).trace;
     let accepted = trace
         .events_of("grid")
         .filter(|record| matches!(record.event, Event::CostsAccepted { .. }));

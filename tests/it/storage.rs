@@ -471,7 +471,7 @@ fn concurrent_takeover_has_one_winner() {
     open_storage(&redis, 9, 1).commit(&[checkpoint_write(session, 0)]).unwrap();
     let is_acquired = &AtomicBool::new(false);
     let epochs = std::thread::scope(|scope| {
-        let storage = |port| {
+        let contender = |port| {
             let redis = &redis;
             move || {
                 let mut storage = open_storage(redis, port, 1);
@@ -489,8 +489,8 @@ fn concurrent_takeover_has_one_winner() {
                 }
             }
         };
-        let nodes: Vec<_> = (1..5).map(|port| scope.spawn(storage(port))).collect();
-        nodes.into_iter().map(|storage| storage.join().unwrap()).collect::<Vec<_>>()
+        let nodes: Vec<_> = (1..5).map(|port| scope.spawn(contender(port))).collect();
+        nodes.into_iter().map(|handle| handle.join().unwrap()).collect::<Vec<_>>()
     });
     assert_eq!(epochs.iter().sum::<u64>(), 1, "{epochs:?}");
 }

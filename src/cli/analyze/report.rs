@@ -13,12 +13,11 @@ const LINE_WIDTH: usize = 100;
 
 /// The whole report, without a final line break.
 pub fn render(matrix: &str, analysis: &Analysis) -> String {
-    let mut render =
-        format!("{}\n\n", matrix.if_supports_color(Stream::Stdout, |name| name.bold()));
+    let mut text = format!("{}\n\n", matrix.if_supports_color(Stream::Stdout, |name| name.bold()));
     for (label, finding) in findings(analysis) {
-        render += &wrap_labeled(&format!("{label:<LABEL_WIDTH$}"), LABEL_WIDTH, &finding);
+        text += &wrap_labeled(&format!("{label:<LABEL_WIDTH$}"), LABEL_WIDTH, &finding);
     }
-    render += "\n";
+    text += "\n";
     for suitability in &analysis.suitability {
         let verdict = verdict_text(suitability.verdict);
         let label = format!(
@@ -27,9 +26,9 @@ pub fn render(matrix: &str, analysis: &Analysis) -> String {
             format!("{verdict:<10}").if_supports_color(Stream::Stdout, |word| word
                 .style(verdict_style(suitability.verdict)))
         );
-        render += &wrap_labeled(&label, LABEL_WIDTH + 11, &suitability.reason);
+        text += &wrap_labeled(&label, LABEL_WIDTH + 11, &suitability.reason);
     }
-    render.trim_end().to_owned()
+    text.trim_end().to_owned()
 }
 
 /// A label and a text wrapped beside it.

@@ -37,13 +37,16 @@ impl Screen {
     }
 
     /// A claim and whether it held.
-    pub fn check(&mut self, passed: bool, claim: &str) {
+    pub fn check(&mut self, passed: bool, description: &str) {
         if passed {
             self.passed += 1;
-            outln!("  {} {claim}", "✓".if_supports_color(Stream::Stdout, |mark| mark.green()));
+            outln!(
+                "  {} {description}",
+                "✓".if_supports_color(Stream::Stdout, |mark| mark.green())
+            );
         } else {
             self.failed += 1;
-            outln!("  {} {claim}", "✗".if_supports_color(Stream::Stdout, |mark| mark.red()));
+            outln!("  {} {description}", "✗".if_supports_color(Stream::Stdout, |mark| mark.red()));
         }
     }
 

@@ -39,14 +39,14 @@ impl Grid {
 
     /// The form that `curl -F matrix=@… -F vector=@…` sends, with options if there are any.
     pub fn multipart_body(&self, options: Option<&str>) -> Vec<u8> {
-        let mut multipart_body = vec![];
-        append_part(&mut multipart_body, "matrix", self.matrix);
-        append_part(&mut multipart_body, "vector", self.rhs);
+        let mut body = vec![];
+        append_part(&mut body, "matrix", self.matrix);
+        append_part(&mut body, "vector", self.rhs);
         if let Some(options) = options {
-            append_part(&mut multipart_body, "options", options.as_bytes());
+            append_part(&mut body, "options", options.as_bytes());
         }
-        multipart_body.extend_from_slice(format!("--{BOUNDARY}--\r\n").as_bytes());
-        multipart_body
+        body.extend_from_slice(format!("--{BOUNDARY}--\r\n").as_bytes());
+        body
     }
 }
 

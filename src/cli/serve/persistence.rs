@@ -83,7 +83,7 @@ impl PersistenceArguments {
                 return Err(ExitCode::from(2));
             }
             Some(address) if is_redis(&address) => {
-                let member = NodeIdentity {
+                let identity = NodeIdentity {
                     address: self
                         .advertise
                         .unwrap_or_else(|| NodeIdentity::advertised_address(address, bound)),
@@ -93,7 +93,7 @@ impl PersistenceArguments {
                     lease: self.lease,
                     key,
                 };
-                let opened = RedisStorage::open(address, max_duration + REDIS_GRACE, member);
+                let opened = RedisStorage::open(address, max_duration + REDIS_GRACE, identity);
                 (opened.map(|storage| Box::new(storage) as _), "that Redis".to_owned())
             }
             _ => {

@@ -36,7 +36,7 @@ impl ValidatorArguments {
     ///
     /// # Errors
     /// What is wrong with one of the files.
-    pub fn keys(&self) -> Result<Option<Arc<Keyring>>, String> {
+    pub fn keyring(&self) -> Result<Option<Arc<Keyring>>, String> {
         let Some(list) = &self.validators else { return Ok(None) };
         let validators = read_validators(list)?;
         let signer =

@@ -28,12 +28,12 @@ pub fn fault_table(faults: &BTreeMap<FaultKind, FaultStats>) -> String {
 /// One row for each invariant that was looked at.
 pub fn invariant_table(checks: &BTreeMap<Invariant, u64>) -> String {
     let mut table = table(["invariant", "looked at"]);
-    for (invariant, &times) in checks {
-        table.add_row([invariant.code().to_owned(), format_total(times)]);
+    for (invariant, &count) in checks {
+        table.add_row([invariant.code().to_owned(), format_total(count)]);
     }
     table.to_string()
 }
 
-fn format_total(times: u64) -> String {
-    format_count(times as usize)
+fn format_total(count: u64) -> String {
+    format_count(count as usize)
 }

@@ -73,8 +73,8 @@ impl SweepSummary {
     fn merge(mut self, other: Self) -> Self {
         self.runs += other.runs;
         self.simulated += other.simulated;
-        for (kind, strikes) in other.faults {
-            self.faults.entry(kind).or_default().merge(strikes);
+        for (kind, stats) in other.faults {
+            self.faults.entry(kind).or_default().merge(stats);
         }
         for (invariant, count) in other.checks {
             *self.checks.entry(invariant).or_default() += count;

@@ -76,13 +76,13 @@ fn query_entries(arguments: &SolveArguments) -> Result<ComputedEntries, InputErr
     let started = clock.now();
     let elapsed = || clock.now().since(started);
     let options = options(arguments);
-    let mut query_entries =
+    let mut computed =
         compute(system, entries, &options, &elapsed, &|| true).map_err(InputError::EntryQuery)?;
     if let RhsSource::Ones = rhs {
         let detail = "no right-hand side was given, and none lies beside the matrix: b is all ones";
-        query_entries.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
+        computed.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
     }
-    Ok(query_entries)
+    Ok(computed)
 }
 
 fn options(arguments: &SolveArguments) -> EntriesOptions {
@@ -148,7 +148,7 @@ fn work_line(entry: &EntryResult, elapsed: Duration) -> String {
 
 fn value_line(entry: &EntryResult) -> String {
     let Some(value) = entry.value else {
-        return format!("unknown: {}", describe_end(entry.outcome));
+        return format!("unknown: {}", describe_outcome(entry.outcome));
     };
     let bound = match entry.kind {
         BoundKind::None => "nothing is known of its error".to_owned(),
@@ -162,12 +162,14 @@ fn value_line(entry: &EntryResult) -> String {
     let value = Decimal(value);
     match entry.outcome {
         EntryOutcome::Reached => format!("{value:.16}  {bound}"),
-        end => format!("{value:.16}  {bound}; NOT as close as asked: {}", describe_end(end)),
+        outcome => {
+            format!("{value:.16}  {bound}; NOT as close as asked: {}", describe_outcome(outcome))
+        }
     }
 }
 
-fn describe_end(end: EntryOutcome) -> &'static str {
-    match end {
+fn describe_outcome(outcome: EntryOutcome) -> &'static str {
+    match outcome {
         EntryOutcome::Reached => "as close as asked",
         EntryOutcome::OverBudget => "the budget of touched entries is spent",
         EntryOutcome::OutOfTime => "the time budget is spent",

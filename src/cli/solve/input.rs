@@ -127,7 +127,7 @@ impl Network {
 }
 
 fn max_norm(x: &[f64]) -> f64 {
-    x.iter().fold(0.0, |max_norm, value| max_norm.max(value.abs()))
+    x.iter().fold(0.0, |max, value| max.max(value.abs()))
 }
 
 pub fn is_csv(path: &Path) -> bool {

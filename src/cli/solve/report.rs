@@ -78,7 +78,7 @@ struct BoundReport {
 }
 
 impl BoundReport {
-    fn from_stated(bound: ErrorBound) -> Self {
+    fn from_bound(bound: ErrorBound) -> Self {
         let ErrorBound { kind, absolute, relative } = bound;
         let absolute = (kind != BoundKind::None).then_some(absolute);
         Self { kind: kind.as_str(), absolute, relative }
@@ -205,7 +205,7 @@ impl Report {
         self.relative_residual =
             Some(if rhs_norm > 0.0 { residual_norm / rhs_norm } else { residual_norm });
         let accuracy = solver.solution().accuracy;
-        self.error_bound = Some(BoundReport::from_stated(accuracy.error_bound));
+        self.error_bound = Some(BoundReport::from_bound(accuracy.error_bound));
         self.accuracy_warning.clone_from(&accuracy.accuracy_warning);
         self.rounding_limited = accuracy.rounding_limited;
         self.undetermined_descriptions =

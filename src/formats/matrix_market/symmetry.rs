@@ -63,7 +63,7 @@ impl Triplets {
             above.into_iter().map(|(row, col, value)| (col, row, true, symmetry.reflect(value)));
         let mut stored: Vec<(u32, u32, bool, f64)> = below.chain(above).collect();
         stored.sort_by_key(|&(row, col, is_above, _)| (row, col, is_above));
-        let mut merge_triangles = Self::default();
+        let mut merged = Self::default();
         for pair in stored.chunk_by(|one, next| (one.0, one.1) == (next.0, next.1)) {
             let (row, col, ..) = pair[0];
             let (below, above) =
@@ -84,8 +84,8 @@ impl Triplets {
                 });
             }
             let chosen = if below.is_empty() { above } else { below };
-            merge_triangles.push_mirrored(symmetry, row, col, sum(chosen));
+            merged.push_mirrored(symmetry, row, col, sum(chosen));
         }
-        Ok(merge_triangles)
+        Ok(merged)
     }
 }

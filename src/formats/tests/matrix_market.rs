@@ -383,19 +383,19 @@ proptest! {
         entries in proptest::collection::btree_map((0u32..8, 0u32..8), finite(), 0..40),
         mirrored in any::<bool>(),
     ) {
-        let mut is_data: Vec<(u32, u32, f64)> = vec![];
+        let mut triplets: Vec<(u32, u32, f64)> = vec![];
         for ((row, col), value) in entries {
             if (row as usize) < n && (col as usize) < n && (!mirrored || col <= row) {
-                is_data.push((row, col, value));
+                triplets.push((row, col, value));
                 if mirrored && col < row {
-                    is_data.push((col, row, value));
+                    triplets.push((col, row, value));
                 }
             }
         }
         let matrix = assemble(n, n, MatrixArrays::Coordinates {
-            row_indices: is_data.iter().map(|entry| entry.0).collect(),
-            col_indices: is_data.iter().map(|entry| entry.1).collect(),
-            values: is_data.iter().map(|entry| entry.2).collect(),
+            row_indices: triplets.iter().map(|entry| entry.0).collect(),
+            col_indices: triplets.iter().map(|entry| entry.1).collect(),
+            values: triplets.iter().map(|entry| entry.2).collect(),
         }).unwrap();
         let mut text = vec![];
         write_matrix(&mut text, &matrix, &[]).unwrap();
@@ -404,7 +404,7 @@ proptest! {
         let bits = |matrix: &CsrMatrix| matrix.data().iter().map(|v| v.to_bits()).collect::<Vec<_>>();
         prop_assert_eq!(bits(&back), bits(&matrix));
 
-        let vector: Vec<f64> = is_data.iter().map(|entry| entry.2).collect();
+        let vector: Vec<f64> = triplets.iter().map(|entry| entry.2).collect();
         let mut text = vec![];
         write_vector(&mut text, &vector, &[]).unwrap();
         let back = read_rhs(&text[..], vector.len()).unwrap();

@@ -123,7 +123,7 @@ pub struct Authenticator {
     source: KeySource,
     state: RwLock<ReloadState>,
     link_secret: LinkSecret,
-    ledger: Mutex<RateLimiter>,
+    rate_limiter: Mutex<RateLimiter>,
     clock: Clock,
 }
 
@@ -188,7 +188,7 @@ impl Authenticator {
             return Err(KeySourceError::NoCredentials);
         }
         let state = RwLock::new(ReloadState { version: None, config: state, last_error: None });
-        Ok(Self { source, state, link_secret, ledger: Mutex::default(), clock })
+        Ok(Self { source, state, link_secret, rate_limiter: Mutex::default(), clock })
     }
 
     /// What is known at present. The file is read again if it has changed. One that cannot be used changes nothing.
@@ -222,7 +222,7 @@ impl Authenticator {
         {
             tracing::info!("{file} has changed, and holds from now on");
             if config.settings.limits != state.config.settings.limits {
-                self.ledger().reset();
+                self.rate_limiter().reset();
             }
             state.config = config;
         }
@@ -349,8 +349,8 @@ impl Authenticator {
             None => format!("link of {}", creator.caller.name),
         };
         let tenant = tenant.as_str().to_owned();
-        let create_link = SignedLink { session, expires_s, tenant, name, key: creator.key };
-        (create_link.sign(&self.link_secret), expires_s)
+        let link = SignedLink { session, expires_s, tenant, name, key: creator.key };
+        (link.sign(&self.link_secret), expires_s)
     }
 
     fn unix_seconds(&self) -> u64 {
@@ -416,7 +416,7 @@ impl Authenticator {
         let quotas = subjects.filter_map(|(subject, limit)| Some((subject, limit.requests?)));
         let quotas: Vec<(Subject, Quota)> = quotas.collect();
         let now = self.clock.now().since(Moment::default());
-        self.ledger().try_acquire(&quotas, now).map_err(
+        self.rate_limiter().try_acquire(&quotas, now).map_err(
             |QuotaExceeded { policies, retry_after }| {
                 quota_problem("the quota of requests is used up", policies, retry_after)
             },
@@ -448,15 +448,15 @@ impl Authenticator {
             applicable_limits(self.config().settings.limits, Some(identity), address).into_iter();
         let stream_limits = subjects.filter_map(|(subject, limit)| Some((subject, limit.streams?)));
         let stream_limits: Vec<(Subject, u32)> = stream_limits.collect();
-        self.ledger().acquire_stream(&stream_limits).map_err(|policies| {
+        self.rate_limiter().acquire_stream(&stream_limits).map_err(|policies| {
             quota_problem("as many streams are open as may be", policies, Duration::from_secs(1))
         })?;
         Ok(StreamPermit { authenticator: Arc::clone(self), stream_limits })
     }
 
-    fn ledger(&self) -> MutexGuard<'_, RateLimiter> {
+    fn rate_limiter(&self) -> MutexGuard<'_, RateLimiter> {
         // Nothing that could panic leaves it half changed.
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rate_limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -496,7 +496,7 @@ impl fmt::Debug for StreamPermit {
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
-        self.authenticator.ledger().release_stream(&self.stream_limits);
+        self.authenticator.rate_limiter().release_stream(&self.stream_limits);
     }
 }
 

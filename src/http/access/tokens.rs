@@ -269,12 +269,12 @@ async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, Payloa
     clock: &Clock,
 ) -> Result<T, String> {
     let received = async {
-        let mut receive_json = request.await.map_err(|error| error.to_string())?;
-        if !receive_json.status().is_success() {
-            return Err(format!("status {}", receive_json.status()));
+        let mut response = request.await.map_err(|error| error.to_string())?;
+        if !response.status().is_success() {
+            return Err(format!("status {}", response.status()));
         }
         // Whatever its type: a key set has one of its own.
-        let body = receive_json.body().limit(MAX_RESPONSE_BYTES).await;
+        let body = response.body().limit(MAX_RESPONSE_BYTES).await;
         let body = body.map_err(|error| error.to_string())?;
         serde_json::from_slice(&body).map_err(|error| error.to_string())
     };

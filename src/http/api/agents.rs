@@ -26,7 +26,7 @@ pub const JOIN_SWARM: Endpoint = Endpoint {
     operation: |operation| {
         use ProblemKind::*;
         operation
-            .named("joinSwarm", Tag::Costs, "Join as an agent")
+            .named("joinSwarm", Tag::Updates, "Join as an agent")
             .description(
                 "An agent may report costs to any server. \
                  It may join again with the same key.",
@@ -66,7 +66,7 @@ pub const LIST_AGENTS: Endpoint = Endpoint {
     handler: |route| route.to(list),
     operation: |operation| {
         operation
-            .named("listAgents", Tag::Costs, "The agents")
+            .named("listAgents", Tag::Updates, "The agents")
             .description("The agents of the caller's tenant, or the server's fixed list.")
             .json::<AgentList>(200, "Their names and keys")
             .problems(&[ProblemKind::NotAcceptable])
@@ -88,7 +88,7 @@ pub const REMOVE_AGENT: Endpoint = Endpoint {
     handler: |route| route.to(remove),
     operation: |operation| {
         operation
-            .named("removeAgent", Tag::Costs, "Remove an agent")
+            .named("removeAgent", Tag::Updates, "Remove an agent")
             .description("Its values stay in their sessions until they are withdrawn.")
             .response(204, "No agent has this name any longer")
             .problems(&[ProblemKind::AgentListReadOnly, ProblemKind::NotFound])

@@ -21,7 +21,7 @@ pub use crate::http::api::costs::pending_updates::PendingUpdates;
 use weir_formats::numpy::inflated_bytes;
 
 use crate::http::access::{Access, AccessRule};
-use crate::http::api::costs::params::{CostParams, params};
+use crate::http::api::costs::params::{CostParams, parse_params};
 use crate::http::api::costs::pending_updates::CompletedUpdate;
 use crate::http::api::costs::stream::handle_ndjson;
 use crate::http::endpoint::Endpoint;
@@ -57,7 +57,7 @@ pub const UPDATE_COSTS: Endpoint = Endpoint {
     path: "/api/v1/sessions/{id}/costs",
     access: AccessRule::requires(Permission::Change).without_rate_limit(),
     handler: |route| route.to(update_costs),
-    operation: |operation| describe(operation.named("updateCosts", Tag::Costs, "Change costs")),
+    operation: |operation| describe(operation.named("updateCosts", Tag::Updates, "Change costs")),
 };
 
 pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
@@ -67,7 +67,7 @@ pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
     handler: |route| route.to(update_swarm_costs),
     operation: |operation| {
         describe(operation)
-            .named("updateSwarmCosts", Tag::Costs, "Change costs of several sessions")
+            .named("updateSwarmCosts", Tag::Updates, "Change costs of several sessions")
             .query(
                 "session_id",
                 "The session of all updates. Without it, each names its own session or a feed.",
@@ -119,7 +119,7 @@ async fn update_swarm_costs(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let params = params(&request, None)?;
+    let params = parse_params(&request, None)?;
     handle_updates(request, payload, access, params).await
 }
 
@@ -129,7 +129,7 @@ async fn update_costs(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let params = params(&request, Some(parse_session_id(&path)?))?;
+    let params = parse_params(&request, Some(parse_session_id(&path)?))?;
     handle_updates(request, payload, access, params).await
 }
 

@@ -40,7 +40,7 @@ pub const GET_ENTRIES: Endpoint = Endpoint {
         let parts =
             json!({ "matrix": matrix, "vector": "1\n2\n3\n", "options": { "entries": [1] } });
         operation
-            .named("getEntries", Tag::Tools, "Some entries only")
+            .named("getEntries", Tag::Entries, "Some entries only")
             .description(
                 "Entries of the solution of a system or of a live session, each with its error \
                  bound and the work it took.",

@@ -230,7 +230,7 @@ impl FrameChunks {
             return Poll::Ready(Some(Ok(encoded.into())));
         }
         let capacity = self.buffer.len().min(CHUNK_BYTES) + CHUNK_BYTES / 16;
-        let take_chunk = std::mem::replace(&mut self.buffer, Vec::with_capacity(capacity));
-        Poll::Ready(Some(Ok(Bytes::from(take_chunk))))
+        let chunk = std::mem::replace(&mut self.buffer, Vec::with_capacity(capacity));
+        Poll::Ready(Some(Ok(Bytes::from(chunk))))
     }
 }

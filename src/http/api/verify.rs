@@ -34,7 +34,7 @@ pub const VERIFY: Endpoint = Endpoint {
     operation: |operation| {
         use ProblemKind::*;
         operation
-            .named("verify", Tag::Tools, "Check a state")
+            .named("verify", Tag::Entries, "Check a state")
             .description(
                 "Recomputes rows of a session's residual, `bᵢ − aᵢ·x`, from the stored data. With \
                  `certificate`, the validators check the state too.",

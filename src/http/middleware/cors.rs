@@ -33,7 +33,7 @@ impl AllowedOrigins {
         // Pages that this server itself sent may use it. The name was found to be its own before.
         let is_same_origin = origin
             .split_once("://")
-            .is_some_and(|(_, is_same_origin)| authority == Some(is_same_origin));
+            .is_some_and(|(_, origin_authority)| authority == Some(origin_authority));
         is_same_origin
             || is_loopback(origin)
             || self.allowlist.iter().any(|name| name == "*" || name == origin)

@@ -16,21 +16,21 @@ use crate::protocol::schema::Components;
 pub enum Tag {
     Solving,
     Sessions,
-    Costs,
-    Tools,
+    Updates,
+    Entries,
     Server,
 }
 
 impl Tag {
     pub(super) const ALL: [Self; 5] =
-        [Self::Solving, Self::Sessions, Self::Costs, Self::Tools, Self::Server];
+        [Self::Solving, Self::Sessions, Self::Updates, Self::Entries, Self::Server];
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Solving => "Solving",
             Self::Sessions => "Sessions",
-            Self::Costs => "Changes of costs",
-            Self::Tools => "Entries and checks",
+            Self::Updates => "Changes of costs",
+            Self::Entries => "Entries and checks",
             Self::Server => "Server",
         }
     }
@@ -41,8 +41,8 @@ impl Tag {
             Self::Sessions => {
                 "Each system that is being solved is a session: its status and results."
             }
-            Self::Costs => "Change `b` and `A` of a live session, which stays solved.",
-            Self::Tools => {
+            Self::Updates => "Change `b` and `A` of a live session, which stays solved.",
+            Self::Entries => {
                 "Single entries of a solution, and \
                  checks of a state."
             }

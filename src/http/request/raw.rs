@@ -109,9 +109,9 @@ mod tests {
 
     fn check(raw: RawRequest) {
         let expected = raw.max_decoded_bytes();
-        let actual_bytes = actual_bytes(&raw.decode().unwrap()) as u64;
-        assert!(actual_bytes <= expected, "{actual_bytes} bytes taken, {expected} expected");
-        assert!(expected <= 4 * actual_bytes, "{actual_bytes} bytes taken, {expected} expected");
+        let actual = actual_bytes(&raw.decode().unwrap()) as u64;
+        assert!(actual <= expected, "{actual} bytes taken, {expected} expected");
+        assert!(expected <= 4 * actual, "{actual} bytes taken, {expected} expected");
     }
 
     #[test]

@@ -142,7 +142,7 @@ impl MessageDecoder {
     fn finish_text(&mut self, bytes: Vec<u8>) -> Result<Incoming, CloseReason> {
         let memory_permit = self.meter.take().and_then(BodyMeter::into_permit);
         match String::from_utf8(bytes) {
-            Ok(finish_text) => Ok(Incoming::Text(TextMessage { text: finish_text, memory_permit })),
+            Ok(text) => Ok(Incoming::Text(TextMessage { text, memory_permit })),
             Err(error) => {
                 let offset = error.utf8_error().valid_up_to();
                 let detail = format!("the message is not UTF-8 from byte {offset} on");

@@ -286,14 +286,14 @@ impl MessageEncoder {
 
 /// A text message each.
 fn encode_messages(frames: &[Arc<Frame>]) -> Bytes {
-    let (mut encode_messages, mut text) = (BytesMut::new(), vec![]);
+    let (mut messages, mut text) = (BytesMut::new(), vec![]);
     for frame in frames {
         text.clear();
         let mut frame_encoder = FrameEncoder::new(Arc::clone(frame), StreamFormat::Messages);
         frame_encoder.append(&mut text, usize::MAX);
-        Parser::write_message(&mut encode_messages, &text, OpCode::Text, true, false);
+        Parser::write_message(&mut messages, &text, OpCode::Text, true, false);
     }
-    encode_messages.freeze()
+    messages.freeze()
 }
 
 /// What fits a close frame.

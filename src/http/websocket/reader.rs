@@ -325,7 +325,7 @@ impl SocketReader {
         }
         self.partial_json_timer = None;
         let complete = self.partial_json.take();
-        match RequestEnvelope::result(&complete) {
+        match RequestEnvelope::read(&complete) {
             Ok((kind, envelope)) => self.dispatch(kind, envelope, complete, None).await,
             Err((envelope, problem)) => self.ctx.reject(&envelope, *problem).await,
         }
@@ -335,7 +335,7 @@ impl SocketReader {
     async fn reject_partial_json<E: From<Disconnected>>(&mut self) -> Result<(), E> {
         self.partial_json_timer = None;
         let text = self.partial_json.take();
-        if let Err((envelope, problem)) = RequestEnvelope::result(&text) {
+        if let Err((envelope, problem)) = RequestEnvelope::read(&text) {
             self.ctx.reject(&envelope, *problem).await?;
         }
         Ok(())
@@ -463,11 +463,11 @@ impl SocketReader {
             (std::mem::take(&mut self.costs), std::mem::take(&mut self.cost_envelopes));
         let access = self.ctx.access().at_least(envelopes.first().and_then(|first| first.at_least));
         let completed = costs.apply_all(&access, BACKPRESSURE_TIMEOUT).await;
-        for (envelopes, (_, mut receipt, outcome)) in envelopes.into_iter().zip(completed) {
+        for (envelope, (_, mut receipt, outcome)) in envelopes.into_iter().zip(completed) {
             receipt.warnings = drop_envelope_warnings(receipt.warnings);
             let mut text = Vec::with_capacity(160);
             write_acknowledgement(&mut text, None, &receipt, &outcome);
-            append_envelope(&mut text, &envelopes);
+            append_envelope(&mut text, &envelope);
             self.ctx.send(Outgoing::Message(text)).await?;
         }
         Ok(())
@@ -484,12 +484,9 @@ impl SocketContext {
     /// Reads what a text asks for; a large one where nobody waits for it.
     async fn parse_envelope(&self, text: String) -> Result<(ParsedEnvelope, String), Problem> {
         if text.len() <= MAX_INLINE_DECODE_BYTES {
-            return Ok((RequestEnvelope::result(&text), text));
+            return Ok((RequestEnvelope::read(&text), text));
         }
-        self.state
-            .decoder
-            .decode_in_background(move || (RequestEnvelope::result(&text), text))
-            .await
+        self.state.decoder.decode_in_background(move || (RequestEnvelope::read(&text), text)).await
     }
 
     async fn solve(

@@ -88,7 +88,7 @@ impl Follower {
         match response.await.unwrap_or(Err(SessionError::Stopped)) {
             // What is not kept counts here all the same. The next owner would read it again.
             Ok(_) | Err(SessionError::InDoubt) => {}
-            Err(unavailable) => return Err(unavailable),
+            Err(error) => return Err(error),
         }
         self.progress.send_modify(|progress| progress.positions[cursor].1 = end);
         Ok(false)

@@ -226,7 +226,7 @@ impl Log {
             };
             let update = feed_update_from_bytes(&record).ok();
             let update =
-                update.map(|(delta, source)| SourcedUpdate::new(delta, source.map(scoped)));
+                update.map(|(decoded, source)| SourcedUpdate::new(decoded, source.map(scoped)));
             FeedStep { previous, position, update }
         });
         Ok(steps.collect())

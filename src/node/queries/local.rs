@@ -134,9 +134,9 @@ impl Node {
         let handles = handles.iter().filter(|it| self.caller.can_access(it.session, &it.tenant));
         let evicted =
             evicted.into_iter().filter(|it| self.caller.can_access(it.session_id, &it.tenant));
-        let request = handles.take(limit).map(|handle| handle.status.send(GetSessionStatus));
+        let requests = handles.take(limit).map(|handle| handle.status.send(GetSessionStatus));
         // A session that stopped while it was asked is no longer one.
-        let mut statuses: Vec<_> = join_all(request).await.into_iter().flatten().collect();
+        let mut statuses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
         statuses.extend(evicted.take(limit.saturating_sub(statuses.len())));
         Ok(statuses.into_iter().map(|status| self.with_node_status(status)).collect())
     }

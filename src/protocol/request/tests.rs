@@ -97,7 +97,7 @@ fn socket_schemas_match_their_readers() {
     assert_eq!(BTreeSet::from_iter(types.map(String::as_str)), MessageKind::NAMES.into());
     let read = |body: &[u8]| {
         let text = std::str::from_utf8(body).unwrap();
-        match RequestEnvelope::result(text).map_err(|(_, problem)| *problem)?.0 {
+        match RequestEnvelope::read(text).map_err(|(_, problem)| *problem)?.0 {
             MessageKind::Authorize => read_token(text).map(drop),
             kind => SessionRequest::read(kind, text).map(drop),
         }

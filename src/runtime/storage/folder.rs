@@ -162,8 +162,8 @@ fn write_session(
     let last = writes.iter().rposition(|it| !matches!(it, StorageWrite::Updates { .. }));
     let writes = &writes[last.unwrap_or(0)..];
     let mut buffer = Vec::new();
-    for write_session in writes {
-        match write_session {
+    for write in writes {
+        match write {
             StorageWrite::Checkpoint { record, .. } => {
                 buffer.extend([0; Header::BYTES]);
                 encode_record(&mut buffer, 0, record);

@@ -234,11 +234,11 @@ impl RedisStorage {
             command
         });
         let replies = self.connection.query_all(&commands.collect::<Vec<_>>())?;
-        let mut find_missing = vec![];
+        let mut missing = vec![];
         for ((session, _), reply) in entries.iter().zip(replies) {
-            find_missing.extend(parse_reply::<Entries>(reply?)?.is_empty().then_some(*session));
+            missing.extend(parse_reply::<Entries>(reply?)?.is_empty().then_some(*session));
         }
-        Ok(find_missing)
+        Ok(missing)
     }
 
     /// Whether somebody has gone on with a session since this node did in this life.

@@ -82,13 +82,13 @@ impl Solve {
             let error_bound = solver.error_bound();
             solver.take_run_ended();
             let (is_settled, settlement) = (solver.is_settled(), solver.settlement());
-            LiveReport { drain: solver.take_work_stats(), error_bound, is_settled, settlement }
+            LiveReport { work_stats: solver.take_work_stats(), error_bound, is_settled, settlement }
         });
         let changes = solver.take_changes(&mut self.changes);
         self.flops += work.flops;
         stopwatch.lap(work);
         let iterations = u32::try_from(self.since_publish.iterations).unwrap_or(u32::MAX).max(1);
-        let elapsed = live.map_or(self.time_since_publish, |live| live.drain.elapsed);
+        let elapsed = live.map_or(self.time_since_publish, |live| live.work_stats.elapsed);
         reports.push(Report::State(StateReport {
             iteration: self.solver.iteration(),
             residual_norm,

@@ -102,7 +102,7 @@ impl Solve {
         let (system_version, converged) = (self.system_version(), self.solver.is_settled());
         let deadline = started.saturating_add(options.time_budget);
         let should_continue = || stopwatch.elapsed_now() < deadline && !cancel.is_cancelled();
-        let mut inquiry = self
+        let mut entry_solver = self
             .solver
             .entry_solver(options.solver, Deadline(&should_continue))
             .expect("the solver is live");
@@ -110,11 +110,13 @@ impl Solve {
         let mut lap = stopwatch.elapsed_now();
         for (index, &entry) in entries.iter().enumerate() {
             // Those beyond the last row were refused before.
-            let Some(query_entries) = inquiry.solve(entry, entries.len() - index) else { continue };
+            let Some(query_entries) = entry_solver.solve(entry, entries.len() - index) else {
+                continue;
+            };
             let now = stopwatch.elapsed_now();
             results.push((query_entries, now.saturating_sub(std::mem::replace(&mut lap, now))));
         }
-        let touched_entries = inquiry.touched_entries();
+        let touched_entries = entry_solver.touched_entries();
         stopwatch.lap(Work { nonzeros: touched_entries, flops: 2 * touched_entries });
         EntriesResult {
             system_version,

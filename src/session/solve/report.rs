@@ -64,7 +64,7 @@ pub struct StateReport {
 /// What was worked in since the last state of a live session, and what is known of this one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LiveReport {
-    pub drain: WorkStats,
+    pub work_stats: WorkStats,
     pub error_bound: ErrorBound,
     pub is_settled: bool,
     /// The latest version that the state is known to solve.

@@ -91,7 +91,7 @@ impl Solve {
             KeyStatus::Conflict(system_version) => {
                 Err(UpdateVerdict::KeyConflict { system_version })
             }
-            KeyStatus::TooOld(forgotten) => Err(UpdateVerdict::TooOld(forgotten)),
+            KeyStatus::TooOld(watermark) => Err(UpdateVerdict::TooOld(watermark)),
         }
     }
 

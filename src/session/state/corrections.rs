@@ -58,16 +58,16 @@ impl Corrections {
 impl State {
     /// Has what a quantum came to looked at for drift. To be called before its reports are told.
     pub(super) fn observe(&mut self, report: &QuantumReport, growth_means_divergence: bool) {
-        let is_change =
+        let starts_new_run =
             |report: &Report| matches!(report, Report::Switched { .. } | Report::Corrected { .. });
-        if report.reports.iter().any(is_change) {
+        if report.reports.iter().any(starts_new_run) {
             self.corrections.begin_run();
         }
         let states: Vec<Observation> = (report.reports.iter())
             .filter_map(|report| match report {
-                Report::State(probe) => Some(Observation {
-                    iteration: probe.iteration,
-                    residual_norm: probe.residual_norm,
+                Report::State(state) => Some(Observation {
+                    iteration: state.iteration,
+                    residual_norm: state.residual_norm,
                 }),
                 Report::Prepared { .. }
                 | Report::Switched { .. }
@@ -113,9 +113,9 @@ impl State {
         let (session, kind, severity) = (self.id, drift.kind, drift.severity);
         self.record(Event::DriftDetected { session, kind, severity });
         // Rows that were altered come first: nothing else helps as long as they are.
-        let is_worse =
+        let can_replace =
             self.corrections.pending.is_none_or(|pending| pending.kind != DriftKind::Corrupted);
-        if is_worse {
+        if can_replace {
             self.corrections.pending = Some(drift);
         }
     }

@@ -108,26 +108,26 @@ impl Summary {
                 memory_usage_mb,
                 flops: state.flops,
             },
-            live: state.live.map(live_update),
+            live: state.live.map(live_status),
             verification: None,
             swarm_consensus: None,
         }
     }
 }
 
-fn live_update(live: LiveReport) -> LiveStatus {
-    let LiveReport { drain, error_bound, is_settled, settlement } = live;
+fn live_status(live: LiveReport) -> LiveStatus {
+    let LiveReport { work_stats, error_bound, is_settled, settlement } = live;
     LiveStatus {
         converged: is_settled,
         settled: settlement.map(|settlement| SettledVersion {
             version: SystemVersion(settlement.version),
             residual_norm: settlement.residual_norm,
         }),
-        strategy: drain.strategy.map(|name| StrategyStats {
+        strategy: work_stats.strategy.map(|name| StrategyStats {
             name,
-            predicted_ms: milliseconds(drain.predicted),
-            elapsed_ms: milliseconds(drain.elapsed),
-            touched_entries: drain.touched_entries,
+            predicted_ms: milliseconds(work_stats.predicted),
+            elapsed_ms: milliseconds(work_stats.elapsed),
+            touched_entries: work_stats.touched_entries,
         }),
         error_bound,
     }

@@ -321,31 +321,37 @@ fn same_update_log_gives_bitwise_identical_system() {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let log: Vec<_> = (0..60).map(|_| random_updates(&mut rng)).collect();
         let system = || gallery::diagonally_dominant(UNKNOWNS, 50, seed).unwrap();
-        let (mut one, mut other) =
+        let (mut sequential, mut batched) =
             (TestSession::with_system(system(), false), TestSession::with_system(system(), false));
         let mut rest = &log[..];
         while !rest.is_empty() {
             let (next, later) = rest.split_at(rng.random_range(1..=rest.len().min(9)));
             rest = later;
             // One after the other, and all that are there at once.
-            let each: Vec<_> =
-                next.iter().flat_map(|updates| one.apply(std::slice::from_ref(updates))).collect();
-            let all = other.apply(next);
+            let sequential_replies: Vec<_> = next
+                .iter()
+                .flat_map(|updates| sequential.apply(std::slice::from_ref(updates)))
+                .collect();
+            let batched_replies = batched.apply(next);
             let kinds = |replies: Vec<UpdateReply>| {
                 let verdicts = replies.into_iter().flat_map(|reply| reply.unwrap().verdicts);
                 let kinds = verdicts.map(|verdict| std::mem::discriminant(&verdict));
                 kinds.collect::<Vec<_>>()
             };
-            assert_eq!(kinds(each), kinds(all), "seed {seed}");
-            assert_eq!(one.system(), other.system(), "seed {seed}");
-            other = match rng.random_range(0..4) {
-                0 => other.restart(),
-                1 => other.evict(),
-                _ => other,
+            assert_eq!(kinds(sequential_replies), kinds(batched_replies), "seed {seed}");
+            assert_eq!(sequential.system(), batched.system(), "seed {seed}");
+            batched = match rng.random_range(0..4) {
+                0 => batched.restart(),
+                1 => batched.evict(),
+                _ => batched,
             };
-            assert_eq!(one.system(), other.system(), "seed {seed}, after it was kept");
+            assert_eq!(sequential.system(), batched.system(), "seed {seed}, after it was kept");
         }
-        assert!(one.version() > 40, "seed {seed}: {} of the changes count", one.version());
+        assert!(
+            sequential.version() > 40,
+            "seed {seed}: {} of the changes count",
+            sequential.version()
+        );
     }
 }
 

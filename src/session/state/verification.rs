@@ -37,9 +37,9 @@ pub struct VerificationState {
 impl VerificationState {
     pub fn new(stream: &StreamOptions, mut rng: impl Rng) -> Self {
         let interval = stream.verification_interval;
-        let pace = rng.random_range(JITTER_RANGE);
+        let jitter = rng.random_range(JITTER_RANGE);
         Self {
-            schedule: stream.verification_enabled.then(|| Schedule::every(interval, pace)),
+            schedule: stream.verification_enabled.then(|| Schedule::every(interval, jitter)),
             budget: CheckBudget::default(),
             states: 0,
             is_in_flight: false,
@@ -117,21 +117,21 @@ impl State {
     pub(super) fn on_verified(&mut self, verification: Option<Verification>) {
         self.verification.is_in_flight = false;
         let Some(verification) = verification else { return };
-        self.verification.budget.record_check(verification.state.elapsed);
+        self.verification.budget.record_check(verification.probe.elapsed);
         if self.has_ended() {
             return;
         }
-        self.verification.record(&verification.state);
+        self.verification.record(&verification.probe);
         let result = VerificationResult::from(verification);
         self.publish(vec![FrameBody::VerificationResult(Box::new(result))]);
     }
 
     /// The frame that says what a look at all rows of the state came to that the solve has come to.
-    pub(super) fn verification_frame(&mut self, state: ProbeResult) -> FrameBody {
-        self.verification.record(&state);
+    pub(super) fn verification_frame(&mut self, probe: ProbeResult) -> FrameBody {
+        self.verification.record(&probe);
         let verification = Verification {
             probe_id: self.verification.final_probe_id,
-            state,
+            probe,
             is_exhaustive: true,
             escalated: false,
         };

@@ -420,7 +420,7 @@ impl SolverExt for Solver {
     }
 
     fn available_corrections(&self) -> AvailableCorrections {
-        either!(self, engine => engine.remedies())
+        either!(self, engine => engine.available())
     }
 
     fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason> {

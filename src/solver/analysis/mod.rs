@@ -270,7 +270,7 @@ impl Analysis {
     pub fn suitability_for(&self, method: MethodName) -> &Suitability {
         self.suitability
             .iter()
-            .find(|suitability_for| suitability_for.method == method)
+            .find(|entry| entry.method == method)
             .expect("every method has a prospect")
     }
 

@@ -43,16 +43,11 @@ impl<'a> Columns<'a> {
 
     /// Sum and stored entries of column `line`, of which the row and its diagonal are known.
     #[inline(always)]
-    fn column_sum(
-        &self,
-        column_sum: usize,
-        row_sum: LineSum,
-        row_entries: usize,
-    ) -> (LineSum, usize) {
+    fn column_sum(&self, col: usize, row_sum: LineSum, row_entries: usize) -> (LineSum, usize) {
         match self {
             Self::Symmetric => (row_sum, row_entries),
             Self::Summed { sums, .. } => {
-                (sums[column_sum].to_line_sum(row_sum.diagonal), sums[column_sum].entries())
+                (sums[col].to_line_sum(row_sum.diagonal), sums[col].entries())
             }
         }
     }

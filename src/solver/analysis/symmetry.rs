@@ -115,13 +115,13 @@ impl SymmetryScan<'_> {
             k += 1;
         }
         let found = k < end && self.rows.indices[k] == row;
-        let compare_transposed = if found { self.rows.values[k] } else { 0.0 };
+        let mirrored = if found { self.rows.values[k] } else { 0.0 };
         self.states[col as usize].next = (k + usize::from(found)) as u32;
         self.symmetry.pattern &= found;
-        if value != compare_transposed {
-            self.record_asymmetry(row, col, value, compare_transposed);
+        if value != mirrored {
+            self.record_asymmetry(row, col, value, mirrored);
         }
-        compare_transposed
+        mirrored
     }
 
     /// An entry below the diagonal whose mirror is not stored.

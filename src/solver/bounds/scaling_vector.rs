@@ -201,8 +201,8 @@ pub(super) fn row_bound(rows: Rows, row: usize, v: &[f64]) -> f64 {
 /// The smallest entry and where it is.
 fn argmin(values: &[f64]) -> (usize, f64) {
     let start = (0, f64::INFINITY);
-    let smaller = |argmin: (usize, f64), (index, &value)| {
-        if value < argmin.1 { (index, value) } else { argmin }
+    let smaller = |best: (usize, f64), (index, &value)| {
+        if value < best.1 { (index, value) } else { best }
     };
     values.iter().enumerate().fold(start, smaller)
 }

@@ -75,12 +75,12 @@ impl ColdSolve {
         }
         self.method = *result.method;
         self.method.restart();
-        let advance = match result.outcome {
+        let method_step = match result.outcome {
             Ok(preparation) => MethodStep::Prepared(preparation),
             Err(MethodSetupError::Failed(reason)) => MethodStep::Failed(reason),
             Err(MethodSetupError::TooExpensive(reason)) => MethodStep::TooExpensive(reason),
         };
-        Some(self.after_advance(advance, Work::default(), Work::default()))
+        Some(self.after_method_step(method_step, Work::default(), Work::default()))
     }
 
     /// What is out will not come home: this method is set up where the solve is.

@@ -28,13 +28,13 @@ impl ColdSolve {
             return;
         }
         let iterations = iterations + 1;
-        let loss = ResidualGap {
+        let gap = ResidualGap {
             peak_norm: std::mem::replace(&mut self.monitor.peak_norm, self.iterate.norm),
             iterations,
         };
         let scale = tracked.max(self.threshold());
         let limit = || residual::rounding_limit(&self.problem(), &self.iterate.x);
-        let excess = loss.excess((tracked, self.iterate.norm), scale, limit);
+        let excess = gap.excess((tracked, self.iterate.norm), scale, limit);
         self.residual_gap = self.residual_gap.max(excess / scale);
     }
 
@@ -56,7 +56,7 @@ impl ColdSolve {
     }
 
     /// Which corrections would change anything.
-    pub fn remedies(&self) -> AvailableCorrections {
+    pub fn available(&self) -> AvailableCorrections {
         let is_running = self.outcome.is_none();
         let has_full_diagonal = self.analysis.diagonal.first_zero.is_none();
         let is_iterative = !self.choice.is_direct();
@@ -83,14 +83,14 @@ impl ColdSolve {
         if let Some(reason) = self.find_corruption() {
             return Err(reason);
         }
-        let remedies = self.remedies();
+        let available = self.available();
         let tracked_norm = self.scaling.unscale_norm(self.iterate.norm);
         match correction {
-            Correction::Damp if remedies.can_damp => self.choice.options.damping *= DAMPING_FACTOR,
-            Correction::Damp | Correction::Precondition if remedies.can_precondition => {
+            Correction::Damp if available.can_damp => self.choice.options.damping *= DAMPING_FACTOR,
+            Correction::Damp | Correction::Precondition if available.can_precondition => {
                 self.choice.switch_to(self.ilu_candidate());
             }
-            Correction::SwitchMethod if remedies.can_switch_method => {
+            Correction::SwitchMethod if available.can_switch_method => {
                 self.enable_hybrid();
                 if let Some(next) = self.choice.pop_next() {
                     self.choice.switch_to(next);

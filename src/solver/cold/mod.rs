@@ -263,13 +263,19 @@ impl ColdSolve {
         }
         let predicted_work = self.next_step_work();
         let (problem, method, iterate) = self.split_mut();
-        let advance = method.step(&problem, iterate);
-        let work = if let MethodStep::Iterated(work) = &advance { *work } else { Work::default() };
-        self.after_advance(advance, work, predicted_work)
+        let method_step = method.step(&problem, iterate);
+        let work =
+            if let MethodStep::Iterated(work) = &method_step { *work } else { Work::default() };
+        self.after_method_step(method_step, work, predicted_work)
     }
 
-    fn after_advance(&mut self, advance: MethodStep, work: Work, predicted_work: Work) -> Step {
-        match advance {
+    fn after_method_step(
+        &mut self,
+        method_step: MethodStep,
+        work: Work,
+        predicted_work: Work,
+    ) -> Step {
+        match method_step {
             MethodStep::Prepared(preparation) => Step::Prepared(preparation),
             MethodStep::Iterated(_) => self.after_iteration(work),
             MethodStep::Failed(reason) => {

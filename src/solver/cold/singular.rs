@@ -254,9 +254,7 @@ impl ColdSolve {
         if pins.is_empty() || pinned.numerical_pins().count() >= MAX_NUMERICAL_PINS {
             return None;
         }
-        pinned
-            .pins
-            .extend(pins.into_iter().map(|pin_and_restart| (pin_and_restart, PinKind::Numerical)));
+        pinned.pins.extend(pins.into_iter().map(|pin| (pin, PinKind::Numerical)));
         let system = add_pins(&pinned.original, &pinned.pins)?;
         let step = pinned_step(pinned, work);
         self.replace_system(system);

@@ -195,7 +195,7 @@ impl DirectSolver {
         // `Identity` would take entries below the diagonal for a second half of the matrix.
         let identity: Vec<u32> =
             if is_ordered { (0..problem.order() as u32).collect() } else { vec![] };
-        let compute_ordering = match is_ordered {
+        let ordering = match is_ordered {
             true => SymmetricOrdering::Custom(PermRef::new_checked(
                 &identity,
                 &identity,
@@ -205,11 +205,9 @@ impl DirectSolver {
         };
         match self.symmetry {
             SymmetryClass::General => self.order_general(problem),
-            SymmetryClass::Symmetric => {
-                self.order_symmetric(problem, compute_ordering, CholeskyKind::Ldlt)
-            }
+            SymmetryClass::Symmetric => self.order_symmetric(problem, ordering, CholeskyKind::Ldlt),
             SymmetryClass::SymmetricPositiveDiagonal => {
-                self.order_symmetric(problem, compute_ordering, CholeskyKind::Llt)
+                self.order_symmetric(problem, ordering, CholeskyKind::Llt)
             }
         }
     }
@@ -256,9 +254,9 @@ impl DirectSolver {
         let scratch = symmetric_scratch(&symbolic, kind);
         let fill = FillEstimate::for_cholesky(&symbolic, scratch.size_bytes() as u64);
         let name = kind.name();
-        let advance = self.check_budgets(problem, fill, name);
+        let step = self.check_budgets(problem, fill, name);
         self.phase = Phase::Symmetric { symbolic: Arc::new(symbolic), fill, kind };
-        advance
+        step
     }
 
     fn order_general(&mut self, problem: &Problem) -> MethodStep {
@@ -271,9 +269,9 @@ impl DirectSolver {
             return self.too_large(u64::MAX);
         };
         let fill = FillEstimate::for_lu(pattern(rows), columns, symbolic.col_perm(), n);
-        let advance = self.check_budgets(problem, fill, "LU");
+        let step = self.check_budgets(problem, fill, "LU");
         self.phase = Phase::General { matrix: Some(matrix), symbolic: Arc::new(symbolic), fill };
-        advance
+        step
     }
 
     /// Compares the prediction with the budgets.

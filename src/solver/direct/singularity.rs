@@ -88,20 +88,17 @@ pub(super) fn check(problem: &Problem, factor: &Factor, options: CheckOptions) -
 }
 
 fn find_pins(problem: &Problem, factor: &Factor, is_symmetric: bool) -> Singularity {
-    let find_pins = null_space::find_null_vectors(
+    let pairs = null_space::find_null_vectors(
         problem.rows,
         is_symmetric,
         problem.max_memory_bytes,
         |r| factor.solve(r),
         |r| factor.solve_transposed(r),
     );
-    match find_pins.is_empty() {
+    match pairs.is_empty() {
         true => Singularity::Nonsingular { sensitivity: 0.0 },
         false => Singularity::Singular(
-            find_pins
-                .into_iter()
-                .map(|find_pins| Pin { row: find_pins.row, col: find_pins.col })
-                .collect(),
+            pairs.into_iter().map(|pair| Pin { row: pair.row, col: pair.col }).collect(),
         ),
     }
 }

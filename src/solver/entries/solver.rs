@@ -165,7 +165,7 @@ pub struct EntrySolver<'a> {
 struct UnsolvedSystem {
     system: LinearSystem,
     /// Where rows are dominant by a margin.
-    local: Option<PushContext>,
+    push_context: Option<PushContext>,
 }
 
 /// What pushes stand on.
@@ -193,15 +193,15 @@ impl<'a> EntrySolver<'a> {
     ) -> Result<Self, EntryQueryError> {
         check_options(&options)?;
         let (order, touched_entries) = (system.order(), 2 * system.nonzeros() as u64);
-        let local = PushContext::new(&system);
-        let description = match &local {
+        let push_context = PushContext::new(&system);
+        let description = match &push_context {
             Some(PushContext { relative_gap, quotient, .. }) => format!(
                 "rows are dominant by {relative_gap:.1e} of their diagonal or more; no entry of x is above {quotient:.1e}: proven"
             ),
             None => "rows are not dominant by a margin: the system is solved".to_owned(),
         };
         let setup = EntrySetup { description, touched_entries };
-        let unsolved = Some(UnsolvedSystem { system, local });
+        let unsolved = Some(UnsolvedSystem { system, push_context });
         Ok(Self { options, deadline, order, setup, unsolved, solved: None, touched_entries })
     }
 
@@ -250,15 +250,16 @@ impl<'a> EntrySolver<'a> {
         remaining_queries: usize,
     ) -> Result<Option<EntryEstimate>, EntryQueryError> {
         let remaining = self.remaining_budget();
-        let Some(UnsolvedSystem { system, local: Some(local) }) = &mut self.unsolved else {
+        let Some(UnsolvedSystem { system, push_context: Some(push_context) }) = &mut self.unsolved
+        else {
             return Ok(None);
         };
-        let share = local.push_budget / remaining_queries.max(1) as u64;
+        let share = push_context.push_budget / remaining_queries.max(1) as u64;
         let basis = Basis::Rhs { rhs: system.rhs() };
         let query = EntryQuery {
             source: CsrSource { rows: system.rows(), basis },
-            scaling: &local.scaling,
-            quotient: local.quotient,
+            scaling: &push_context.scaling,
+            quotient: push_context.quotient,
             entry,
             accuracy: self.options.accuracy,
             max_entries: share.min(remaining),
@@ -268,10 +269,10 @@ impl<'a> EntrySolver<'a> {
         let EntryOptions { failure_probability, seed, .. } = self.options;
         let seed = seed ^ (entry as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let estimate = match failure_probability > 0.0 {
-            true => bidirectional(&query, failure_probability, seed, &mut local.workspace),
-            false => push(&query, &mut local.workspace),
+            true => bidirectional(&query, failure_probability, seed, &mut push_context.workspace),
+            false => push(&query, &mut push_context.workspace),
         }?;
-        local.push_budget -= estimate.touched_entries;
+        push_context.push_budget -= estimate.touched_entries;
         Ok(Some(estimate))
     }
 

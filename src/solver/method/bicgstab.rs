@@ -76,7 +76,7 @@ impl Bicgstab {
                 Ok((preconditioner, preparation)) => {
                     self.prepare(problem, preconditioner, preparation)
                 }
-                Err(advance) => advance,
+                Err(step) => step,
             };
         };
         if let Some(reason) = self.rate.check_budget(problem, iterate.norm, work) {
@@ -256,8 +256,8 @@ impl Bicgstab {
         match &self.preconditioner {
             None => self.spec.build_work(problem),
             Some(preconditioner) => {
-                let half_square = problem.product_work() + preconditioner.apply_work();
-                half_square + half_square + problem.vector_work(9)
+                let half_step_work = problem.product_work() + preconditioner.apply_work();
+                half_step_work + half_step_work + problem.vector_work(9)
             }
         }
     }

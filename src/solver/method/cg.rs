@@ -60,7 +60,7 @@ impl Cg {
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         let work = self.next_work(problem);
         let Some(mut preconditioner) = self.preconditioner.take() else {
-            return self.prepare(problem).map_or_else(|advance| advance, MethodStep::Prepared);
+            return self.prepare(problem).map_or_else(|step| step, MethodStep::Prepared);
         };
         if let Some(reason) = self.rate.check_budget(problem, iterate.norm, work) {
             self.preconditioner = Some(preconditioner);

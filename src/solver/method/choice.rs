@@ -56,7 +56,7 @@ impl MethodChoice {
     pub fn pop_next(&mut self) -> Option<Candidate> {
         let failed = (self.candidate.method, self.candidate.preconditioner);
         std::iter::from_fn(|| self.candidates.pop_front())
-            .find(|pop_next| (pop_next.method, pop_next.preconditioner) != failed)
+            .find(|next| (next.method, next.preconditioner) != failed)
     }
 
     /// Lowers the memory that factors may take to what there is.

@@ -67,7 +67,7 @@ impl Gmres {
     pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> MethodStep {
         let work = self.next_work(problem);
         let Some(mut preconditioner) = self.preconditioner.take() else {
-            return self.prepare(problem).map_or_else(|advance| advance, MethodStep::Prepared);
+            return self.prepare(problem).map_or_else(|step| step, MethodStep::Prepared);
         };
         let broke_down = self.iterate(&mut preconditioner, problem, iterate);
         self.preconditioner = Some(preconditioner);

@@ -131,17 +131,18 @@ impl BreadthFirstSearch {
         let first = self.order.len();
         self.is_visited[start as usize] = true;
         self.order.push(start);
-        let (mut visit_from, mut depth) = (first, 0);
-        while visit_from < self.order.len() && self.order.len() < max_visited && depth < max_depth {
+        let (mut level_start, mut depth) = (first, 0);
+        while level_start < self.order.len() && self.order.len() < max_visited && depth < max_depth
+        {
             let level_end = self.order.len();
-            for k in visit_from..level_end {
+            for k in level_start..level_end {
                 for &col in rows.cols(self.order[k] as usize) {
                     if !std::mem::replace(&mut self.is_visited[col as usize], true) {
                         self.order.push(col);
                     }
                 }
             }
-            (visit_from, depth) = (level_end, depth + 1);
+            (level_start, depth) = (level_end, depth + 1);
         }
         (self.order.len() - first, depth)
     }

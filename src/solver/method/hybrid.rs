@@ -19,7 +19,7 @@ pub(crate) struct Candidate {
     /// For people.
     pub reason: String,
     /// What a factorisation may assume.
-    pub shape: SymmetryClass,
+    pub symmetry_class: SymmetryClass,
     /// `direct`, or a method with multigrid, gives way to the next candidate when it would take more
     /// operations than this.
     pub max_flops: f64,
@@ -101,7 +101,7 @@ fn dominance_gap(analysis: &Analysis) -> f64 {
     analysis.row_dominance.min_relative_gap.max(analysis.column_dominance.min_relative_gap)
 }
 
-fn shape(analysis: &Analysis) -> SymmetryClass {
+fn symmetry_class(analysis: &Analysis) -> SymmetryClass {
     match &analysis.definiteness {
         Definiteness::NotSymmetric => SymmetryClass::General,
         Definiteness::Positive => SymmetryClass::SymmetricPositiveDiagonal,
@@ -122,16 +122,22 @@ pub(crate) fn candidate(
     reason: &str,
     max_flops: f64,
 ) -> Candidate {
-    let shape = shape(analysis);
+    let symmetry_class = symmetry_class(analysis);
     let name = method_label(method, preconditioner);
-    Candidate { method, preconditioner, reason: format!("{name}: {reason}"), shape, max_flops }
+    Candidate {
+        method,
+        preconditioner,
+        reason: format!("{name}: {reason}"),
+        symmetry_class,
+        max_flops,
+    }
 }
 
 fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
     let gap = dominance_gap(analysis);
     let is_strongly_dominant =
         gap >= STRONG_DOMINANCE_GAP && analysis.order > MAX_ALWAYS_DIRECT_ORDER;
-    let spd_possible = shape(analysis) == SymmetryClass::SymmetricPositiveDiagonal;
+    let spd_possible = symmetry_class(analysis) == SymmetryClass::SymmetricPositiveDiagonal;
     let krylov = if spd_possible { MethodName::Cg } else { MethodName::Bicgstab };
     let ilu = if analysis.diagonal.first_zero.is_none() {
         PreconditionerName::Ilu
@@ -282,7 +288,7 @@ fn direct_reason(analysis: &Analysis) -> String {
     if n <= MAX_ALWAYS_DIRECT_ORDER {
         return format!("{n} unknowns are factorised at once");
     }
-    let description = match (shape(analysis), &analysis.definiteness) {
+    let description = match (symmetry_class(analysis), &analysis.definiteness) {
         (SymmetryClass::SymmetricPositiveDiagonal, _) => {
             "symmetric with a positive diagonal".to_owned()
         }
@@ -298,7 +304,7 @@ fn direct_reason(analysis: &Analysis) -> String {
             "not symmetric and without a comfortable dominance margin".to_owned()
         }
     };
-    let factorization = match shape(analysis) {
+    let factorization = match symmetry_class(analysis) {
         SymmetryClass::SymmetricPositiveDiagonal => "LLᵀ",
         SymmetryClass::Symmetric => "LDLᵀ",
         SymmetryClass::General => "LU",

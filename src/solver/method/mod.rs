@@ -56,7 +56,7 @@ impl Method {
                 Self::Gmres(Gmres::new(spec, options.restart, options.max_memory_bytes))
             }
             MethodName::Direct | MethodName::Hybrid => Self::Direct(Box::new(DirectSolver::new(
-                candidate.shape,
+                candidate.symmetry_class,
                 options.max_memory_bytes,
                 candidate.max_flops,
             ))),
@@ -67,7 +67,7 @@ impl Method {
     pub fn reuse_ordering(&self) -> Option<Self> {
         match self {
             Self::Direct(method) => {
-                method.reuse_ordering().map(|reuse_ordering| Self::Direct(Box::new(reuse_ordering)))
+                method.reuse_ordering().map(|direct| Self::Direct(Box::new(direct)))
             }
             Self::Jacobi(_)
             | Self::GaussSeidel(_)
@@ -278,7 +278,7 @@ impl Method {
 }
 
 fn preconditioner_spec(candidate: &Candidate) -> PreconditionerSpec {
-    let symmetry = match candidate.shape {
+    let symmetry = match candidate.symmetry_class {
         SymmetryClass::SymmetricPositiveDiagonal | SymmetryClass::Symmetric => Symmetry::Symmetric,
         SymmetryClass::General => Symmetry::General,
     };

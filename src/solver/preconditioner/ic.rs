@@ -23,9 +23,9 @@ pub(super) fn factorize(problem: &Problem) -> Result<(IncompleteFactor, Preparat
     for shift in SHIFTS {
         work += ilu::build_work(problem.rows);
         match IncompleteFactor::compute(problem.rows, shift, PivotRule::Positive) {
-            Ok(factorize) => {
-                let description = describe(&factorize, shift, &detail);
-                return Ok((factorize, Preparation { description, work }));
+            Ok(factor) => {
+                let description = describe(&factor, shift, &detail);
+                return Ok((factor, Preparation { description, work }));
             }
             Err(pivot) => {
                 detail = format!("pivot {} of IC(0) is {:.4}", pivot.row, Decimal(pivot.value));

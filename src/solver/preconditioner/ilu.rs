@@ -55,7 +55,7 @@ pub(super) enum PivotRule {
 ///
 /// # Errors
 /// [`StopReason::Unsuitable`] when a pivot vanishes.
-pub(super) fn factor(problem: &Problem) -> Result<(IncompleteFactor, Preparation), StopReason> {
+pub(super) fn factorize(problem: &Problem) -> Result<(IncompleteFactor, Preparation), StopReason> {
     let factor =
         IncompleteFactor::compute(problem.rows, 0.0, PivotRule::NonZero).map_err(|pivot| {
             let evidence = format!("the pivot of row {} of ILU(0) vanishes", pivot.row);

@@ -50,7 +50,7 @@ impl Preconditioner {
     ) -> Result<(Self, Preparation), MethodStep> {
         let PreconditionerSpec { name, symmetry } = spec;
         let vectors_bytes = work_vector_count(method, name) * 8 * problem.order() as u64;
-        let make_report =
+        let preparation_for =
             |description: &str, work| Preparation { description: description.to_owned(), work };
         // Multigrid asks for its memory piece by piece.
         if name != PreconditionerName::Amg {
@@ -58,18 +58,18 @@ impl Preconditioner {
         }
         match (name, method) {
             (PreconditionerName::None, _) => {
-                Ok((Self::Identity, make_report("no preconditioner", Work::default())))
+                Ok((Self::Identity, preparation_for("no preconditioner", Work::default())))
             }
             (PreconditionerName::Jacobi, _) => Ok((
                 Self::Jacobi(inverse_diagonal(problem.rows)),
-                make_report("inverse diagonal", problem.vector_work(1)),
+                preparation_for("inverse diagonal", problem.vector_work(1)),
             )),
             (PreconditionerName::Ilu, MethodName::Cg) => {
                 let (factor, preparation) = ic::factorize(problem).map_err(MethodStep::Failed)?;
                 Ok((Self::Incomplete(factor), preparation))
             }
             (PreconditionerName::Ilu, _) => {
-                let (factor, preparation) = ilu::factor(problem).map_err(MethodStep::Failed)?;
+                let (factor, preparation) = ilu::factorize(problem).map_err(MethodStep::Failed)?;
                 Ok((Self::Incomplete(factor), preparation))
             }
             (PreconditionerName::Amg, _) => {

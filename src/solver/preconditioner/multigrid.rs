@@ -18,11 +18,10 @@ pub(super) fn build_hierarchy(
 ) -> Result<(Hierarchy, Preparation), MethodStep> {
     let limit_bytes = problem.max_memory_bytes.saturating_sub(vectors_bytes);
     let result = Hierarchy::build_cancellable(problem.rows, symmetry, limit_bytes, problem.cancel);
-    let build_hierarchy =
-        result.map_err(|error| error_to_advance(error, method, vectors_bytes, problem))?;
-    let description = describe(&build_hierarchy);
+    let hierarchy = result.map_err(|error| error_to_step(error, method, vectors_bytes, problem))?;
+    let description = describe(&hierarchy);
     let work = Hierarchy::build_work(problem.rows.values.len() as u64);
-    Ok((build_hierarchy, Preparation { description, work }))
+    Ok((hierarchy, Preparation { description, work }))
 }
 
 fn describe(hierarchy: &Hierarchy) -> String {
@@ -35,7 +34,7 @@ fn describe(hierarchy: &Hierarchy) -> String {
     )
 }
 
-fn error_to_advance(
+fn error_to_step(
     error: AmgError,
     method: MethodName,
     vectors_bytes: u64,

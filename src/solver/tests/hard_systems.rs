@@ -500,10 +500,10 @@ fn markov_chain_is_solvable_iff_recurrent_class_balances() {
             // Sixteenths add up exactly.
             let reachable = if state < transient { 0 } else { transient };
             let other = reachable + rng.below(n - reachable);
-            let probability = (1 + rng.below(15)) as f64 / 16.0;
+            let part = (1 + rng.below(15)) as f64 / 16.0;
             row[state] += 1.0;
-            row[next] -= probability;
-            row[other] -= 1.0 - probability;
+            row[next] -= part;
+            row[other] -= 1.0 - part;
         }
         let x_true: Vec<f64> = (0..n).map(|_| rng.integer(8)).collect();
         let mut b: Vec<f64> =
@@ -512,8 +512,7 @@ fn markov_chain_is_solvable_iff_recurrent_class_balances() {
         b[perturbed] += 1.0;
         let context = format!("seed {seed}, {perturbed} of {transient} + {recurrent}, A = {a:?}");
         let result = solve(system_from_dense(&a, b.clone()), Options::default());
-        let parts: Vec<Freedom> =
-            result.undetermined.iter().map(|probability| probability.freedom).collect();
+        let parts: Vec<Freedom> = result.undetermined.iter().map(|part| part.freedom).collect();
         assert_eq!(parts, [Freedom::Constant], "{context}");
         match &result.outcome {
             Outcome::Converged { .. } => {

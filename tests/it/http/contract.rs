@@ -141,11 +141,11 @@ fn find_operation(request: &str) -> Option<&'static Value> {
     let path = path.split('?').next()?;
     let matches_template = |template: &str| {
         let (mut found, mut parts) = (path.split('/'), template.split('/'));
-        let same = parts
+        let segments_match = parts
             .by_ref()
             .zip(found.by_ref())
             .all(|(part, found)| part == found || part.starts_with('{') && !found.is_empty());
-        same && path.split('/').count() == template.split('/').count()
+        segments_match && path.split('/').count() == template.split('/').count()
     };
     let paths = OPENAPI_DOCUMENT["paths"].as_object().unwrap();
     let (_, methods) = paths.iter().find(|(template, _)| matches_template(template))?;

@@ -12,7 +12,7 @@ use std::process::Command;
 use crate::http::process::Process;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const GUIDE: &str = "docs";
+const MANUAL_DIR: &str = "docs";
 
 /// What a user has done before, in a shell that ends with the first command that fails. The binary of this test
 /// stands for the one that `cargo run --release` builds.
@@ -118,9 +118,9 @@ fn matches(line: &str, expected: &str) -> bool {
 }
 
 fn chapters() -> Vec<String> {
-    let files = fs::read_dir(Path::new(ROOT).join(GUIDE)).unwrap();
+    let files = fs::read_dir(Path::new(ROOT).join(MANUAL_DIR)).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let mut chapters: Vec<String> = names.map(|name| format!("{GUIDE}/{name}")).collect();
+    let mut chapters: Vec<String> = names.map(|name| format!("{MANUAL_DIR}/{name}")).collect();
     chapters.sort_unstable();
     chapters
 }
@@ -131,7 +131,7 @@ fn readme_commands_run_in_order() {
 }
 
 #[test]
-fn guide_commands_run_in_order() {
+fn manual_commands_run_in_order() {
     let server = Process::start(&[]);
     chapters().iter().for_each(|chapter| check_commands(chapter, &server));
 }

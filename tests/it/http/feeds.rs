@@ -119,9 +119,9 @@ fn feed_is_tenant_scoped_and_requires_the_change_permission() {
     let [own, other] =
         ["a", "b"].map(|tenant| ApiKey::new("writer", tenant, "solve, change, read"));
     let reader = ApiKey::new("reader", "a", "read");
-    let guarded = AuthServer::start(&[&own, &other, &reader], UNLIMITED);
+    let server = AuthServer::start(&[&own, &other, &reader], UNLIMITED);
     let send_as =
-        |key: &ApiKey, line: &str, body: &str| guarded.request(line, Some(&key.header()), body);
+        |key: &ApiKey, line: &str, body: &str| server.request(line, Some(&key.header()), body);
     let session = session_path(
         &send_as(&own, "POST /api/v1/sessions", &system_with_feeds(json!(["prices"]))).json(),
     );

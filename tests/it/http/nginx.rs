@@ -22,11 +22,11 @@ pub struct Nginx {
 impl Nginx {
     pub fn start(upstream: SocketAddr) -> Self {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let guide = include_str!("../../../docs/share-a-server.md");
-        let guide_config =
-            guide.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next());
+        let manual = include_str!("../../../docs/share-a-server.md");
+        let manual_config =
+            manual.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next());
         let config = include_str!("nginx.conf")
-            .replace("GUIDE", guide_config.unwrap())
+            .replace("GUIDE", manual_config.unwrap())
             .replace("listen 8080", &format!("listen {address}"))
             .replace("127.0.0.1:3000", &upstream.to_string());
         let dir = tempfile::tempdir().unwrap();

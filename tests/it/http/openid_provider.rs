@@ -61,7 +61,7 @@ pub enum Signature {
     ModulusAsSecret,
     /// As the provider does it. Then only what the token says is wrong.
     #[serde(untagged)]
-    Good(Algorithm),
+    Valid(Algorithm),
 }
 
 /// How the provider changes its keys.

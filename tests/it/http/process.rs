@@ -86,9 +86,9 @@ impl Process {
         command.args(take_flag("--record", arguments).1);
         command.args(["--store", &owner.store_url(), "--max-sessions", "0"]);
         command.envs(arguments.contains(&"--access").then_some(("WEIR_KEY", OPERATOR_KEY)));
-        let mut start_relay = Self::spawn_and_await_listening(&mut command);
-        start_relay.owner = Some(Box::new(owner));
-        start_relay
+        let mut relay = Self::spawn_and_await_listening(&mut command);
+        relay.owner = Some(Box::new(owner));
+        relay
     }
 
     /// Checks that a front has opened no session. It has to be asked before it ends.

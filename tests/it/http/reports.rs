@@ -135,8 +135,8 @@ fn reports_are_accepted_in_arrays_ndjson_and_websockets() {
         "409 reported-costs /2/rhs_updates/0/index"
     );
     assert_eq!(problem_summary(&response["results"][3]["problem"]), "403 unknown-agent /3/node_id");
-    let (lines, line) = ([("content-type", "application/x-ndjson")], format!("{in_line}\n"));
-    request(server.address, "POST /api/v1/swarm/costs", &lines, line.as_bytes()).text();
+    let (headers, line) = ([("content-type", "application/x-ndjson")], format!("{in_line}\n"));
+    request(server.address, "POST /api/v1/swarm/costs", &headers, line.as_bytes()).text();
     assert_eq!(Socket::open(server.address).request(&in_socket)["status"], "accepted");
     session.assert_first_cost(7.0);
 }
@@ -235,10 +235,10 @@ fn agent_names_and_keys_map_one_to_one() {
 #[test]
 fn agents_are_isolated_by_tenant() {
     let [grid, heat] = ["grid", "heat"].map(|tenant| ApiKey::new("anna", tenant, "solve, change"));
-    let guarded = AuthServer::start(&[&grid, &heat], UNLIMITED);
-    let costs = format!("POST /api/v1/sessions/{}/costs", guarded.open(&grid));
+    let server = AuthServer::start(&[&grid, &heat], UNLIMITED);
+    let costs = format!("POST /api/v1/sessions/{}/costs", server.open(&grid));
     let post_as = |line, key: &ApiKey, body: Value| {
-        guarded.request(line, Some(&key.header()), &body.to_string()).status
+        server.request(line, Some(&key.header()), &body.to_string()).status
     };
     for (key, secret, status) in [(&heat, 1, 403), (&grid, 2, 200)] {
         assert_eq!(post_as("POST /api/v1/swarm/join", key, agent("a", secret)), 200);
@@ -248,8 +248,8 @@ fn agents_are_isolated_by_tenant() {
 
 /// Signed by PyNaCl, with the lines of the guide.
 fn signed(session: &Session, report: Value, secret: u8) -> Value {
-    let guide = include_str!("../../../docs/reports-of-many-agents.md");
-    let sign = guide.split("```").find_map(|block| block.strip_prefix("python")).unwrap();
+    let manual = include_str!("../../../docs/reports-of-many-agents.md");
+    let sign = manual.split("```").find_map(|block| block.strip_prefix("python")).unwrap();
     let script = format!(
         "{sign}import json, sys\nprint(json.dumps(sign(json.loads(sys.argv[1]), 32 * '{secret:02x}')))"
     );

@@ -28,7 +28,7 @@ fn scenario_with(nodes: u16, byzantine_faults: &[(u16, &str)], faults: &str) -> 
 
 /// Who is named by others than the first two nodes, which may lie.
 fn exposed_validators(outcome: &RunOutcome) -> Vec<&str> {
-    let names = outcome.trace.entries().iter().filter_map(|line| match line {
+    let names = outcome.trace.entries().iter().filter_map(|entry| match entry {
         TraceEntry::Event(Record {
             node,
             event: Event::ValidatorContradicted { validator, .. },

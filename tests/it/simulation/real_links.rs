@@ -69,8 +69,8 @@ async fn update_costs(owner: &Node, relay: &Node) -> Vec<Value> {
     let (deleted, last) = tokio::join!(relay.delete(session), read_until(&mut frames, "end"));
     deleted.unwrap();
     received.extend(last);
-    let reply = ["session_opened", "solution", "costs_accepted", "convergence_signal", "end"];
-    received.retain(|frame| reply.iter().any(|name| frame["type"] == *name));
+    let frame_types = ["session_opened", "solution", "costs_accepted", "convergence_signal", "end"];
+    received.retain(|frame| frame_types.iter().any(|name| frame["type"] == *name));
     let fields = ["type", "system_version", "x", "updates", "converged", "reason"];
     received.iter().map(|frame| fields.map(|name| frame[name].clone()).into()).collect()
 }

@@ -6,12 +6,12 @@ use weir::simulation::minimize::minimize;
 use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
 
-use super::{BYZANTINE, MEMORY, MIXED_FAULTS, SWARM_DAY, SWARM_OWNERS};
+use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SWARM_DAY, SWARM_OWNERS};
 
-const LITTLE_MEMORY: &str = include_str!("../../../scenarios/low_memory.yaml");
+const LOW_MEMORY: &str = include_str!("../../../scenarios/low_memory.yaml");
 const SLOW_READERS: &str = include_str!("../../../scenarios/slow_readers.yaml");
-const CALM: &str = include_str!("../../../scenarios/no_faults.yaml");
-const FORGOTTEN_LEASE: &str = include_str!("../../../scenarios/lost_lease.yaml");
+const NO_FAULTS: &str = include_str!("../../../scenarios/no_faults.yaml");
+const LOST_LEASE: &str = include_str!("../../../scenarios/lost_lease.yaml");
 
 /// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known seed.
 macro_rules! seeded_bugs {
@@ -41,10 +41,10 @@ seeded_bugs! {
     reports_stale_version: ReportsStaleVersion breaks StatesAreNotStale in MIXED_FAULTS at 1;
     drops_reply: DropsReply breaks RequestsAreAnswered in MIXED_FAULTS at 1;
     starves_slow_subscribers: StarvesSlowSubscribers breaks ClientsAreServed in SLOW_READERS at 1;
-    ignores_corruption: IgnoresCorruption breaks DriftIsDetected in MEMORY at 1;
-    verifies_against_initial_system: VerifiesAgainstInitialSystem breaks DriftIsDetected in CALM at 1;
-    ignores_memory_limit: IgnoresMemoryLimit breaks MemoryIsBounded in LITTLE_MEMORY at 1;
-    takes_over_from_live_owner: TakesOverFromLiveOwner breaks AcknowledgedUpdatesSurvive in FORGOTTEN_LEASE at 1;
+    ignores_corruption: IgnoresCorruption breaks DriftIsDetected in MEMORY_CORRUPTION at 1;
+    verifies_against_initial_system: VerifiesAgainstInitialSystem breaks DriftIsDetected in NO_FAULTS at 1;
+    ignores_memory_limit: IgnoresMemoryLimit breaks MemoryIsBounded in LOW_MEMORY at 1;
+    takes_over_from_live_owner: TakesOverFromLiveOwner breaks AcknowledgedUpdatesSurvive in LOST_LEASE at 1;
     continues_without_lease: ContinuesWithoutLease breaks SessionsHaveOneOwner in SWARM_OWNERS at 15;
     ignores_store_data_loss: IgnoresStoreDataLoss breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 3;
     retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 8;

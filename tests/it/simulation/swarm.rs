@@ -130,9 +130,9 @@ fn session_fails_over_early_on_connection_refused() {
 fn peers_are_discovered_before_first_lease_renewal() {
     let outcome = run(&node_failure_scenario("crash", 500), 1);
     let deadline = Moment::default().after(Duration::from_millis(20));
-    let found = outcome.trace.entries().iter().filter(|line| {
-        matches!(line, TraceEntry::Event(Record { event: Event::PeerFound { .. }, .. }))
-            && line.at() < deadline
+    let found = outcome.trace.entries().iter().filter(|entry| {
+        matches!(entry, TraceEntry::Event(Record { event: Event::PeerFound { .. }, .. }))
+            && entry.at() < deadline
     });
     assert_eq!(found.count(), 3 * 2, "{}", outcome.trace);
 }
@@ -157,10 +157,10 @@ fn relayed_update_p99_latency_is_within_2_ms() {
     assert_eq!(outcome.findings.violations, []);
     let (mut sent_at, mut latencies) =
         (Moment::default().after(Duration::from_millis(100)), vec![]);
-    for line in outcome.trace.entries() {
-        if matches!(line, TraceEntry::Note { message, .. } if message.contains("counts from")) {
-            latencies.push(line.at().since(sent_at));
-            sent_at = line.at().after(Duration::from_millis(1));
+    for entry in outcome.trace.entries() {
+        if matches!(entry, TraceEntry::Note { message, .. } if message.contains("counts from")) {
+            latencies.push(entry.at().since(sent_at));
+            sent_at = entry.at().after(Duration::from_millis(1));
         }
     }
     latencies.sort();

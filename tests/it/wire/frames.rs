@@ -412,13 +412,13 @@ fn floats_round_trip_exactly() {
 /// The text of a frame in pieces of about `piece` bytes.
 fn encode_chunks(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<Vec<u8>> {
     let mut encoder = FrameEncoder::new(Arc::new(frame(7, body)), format);
-    let mut encode_chunks = Vec::new();
+    let mut chunks = Vec::new();
     loop {
         let mut out = Vec::new();
         let done = encoder.append(&mut out, chunk_bytes);
-        encode_chunks.push(out);
+        chunks.push(out);
         if done {
-            return encode_chunks;
+            return chunks;
         }
     }
 }

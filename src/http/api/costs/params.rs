@@ -35,25 +35,28 @@ pub enum AckMode {
 }
 
 /// Reads the parameters of the address; `session` is the one in its path.
-pub fn params(request: &HttpRequest, session: Option<SessionId>) -> Result<CostParams, Problem> {
-    let mut params = CostParams { session, ..CostParams::default() };
+pub fn parse_params(
+    request: &HttpRequest,
+    session: Option<SessionId>,
+) -> Result<CostParams, Problem> {
+    let mut parse_params = CostParams { session, ..CostParams::default() };
     let mut errors = FieldErrors::default();
     let (mut node, mut sequence) = (None, None);
     for (name, value) in query_pairs(request) {
         let mut add_error =
             |expected: &str| errors.push(FieldError::invalid_parameter(&name, expected, &value));
         match (name.as_str(), value.as_str()) {
-            ("wait_ms", wait) => params.wait = parse_wait(wait, &mut errors),
-            ("at_least", version) => params.at_least = parse_at_least(version, &mut errors),
+            ("wait_ms", wait) => parse_params.wait = parse_wait(wait, &mut errors),
+            ("at_least", version) => parse_params.at_least = parse_at_least(version, &mut errors),
             ("session_id", _) if session.is_some() => {
                 add_error("nothing: the path names the session")
             }
             ("session_id", id) => match id.parse() {
-                Ok(id) => params.session = Some(id),
+                Ok(id) => parse_params.session = Some(id),
                 Err(_) => add_error("the id of a session, a UUID"),
             },
-            ("acknowledge", "each") => params.acknowledge = AckMode::Each,
-            ("acknowledge", "rejected") => params.acknowledge = AckMode::Rejected,
+            ("acknowledge", "each") => parse_params.acknowledge = AckMode::Each,
+            ("acknowledge", "rejected") => parse_params.acknowledge = AckMode::Rejected,
             ("acknowledge", _) => add_error("`each` or `rejected`"),
             ("source_node", name) if (1..=MAX_NAME_BYTES).contains(&name.len()) => {
                 node = Some(name.to_owned());
@@ -76,13 +79,14 @@ pub fn params(request: &HttpRequest, session: Option<SessionId>) -> Result<CostP
             "nothing",
         ));
     }
-    if params.at_least.is_some() && params.session.is_none() {
+    if parse_params.at_least.is_some() && parse_params.session.is_none() {
         let expected = "the session whose version `at_least` names";
         errors.push(FieldError::invalid_parameter("session_id", expected, "nothing"));
     }
-    params.source = node.zip(sequence).map(|(node, key)| UpdateSource { node, key, sent_at: None });
+    parse_params.source =
+        node.zip(sequence).map(|(node, key)| UpdateSource { node, key, sent_at: None });
     match errors.is_empty() {
-        true => Ok(params),
+        true => Ok(parse_params),
         false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
     }
 }

@@ -87,12 +87,13 @@ impl ColdSolve {
             sum
         };
         let rows = pinned.original.rows();
-        let change = |z: &[f64]| residual::distance_to_singular(rows, &sum(z, &right_solves));
-        let change_between = |w: &[f64], z: &[f64]| {
+        let backward_error =
+            |z: &[f64]| residual::distance_to_singular(rows, &sum(z, &right_solves));
+        let bilinear_error = |w: &[f64], z: &[f64]| {
             residual::bilinear_backward_error(rows, &sum(w, &left_solves), &sum(z, &right_solves))
         };
         let is_symmetric = pinned.analysis.symmetry.values;
-        Some(null_space::find_dense_pins(&matrix, is_symmetric, change, change_between))
+        Some(null_space::find_dense_pins(&matrix, is_symmetric, backward_error, bilinear_error))
     }
 
     fn capacitance(&self, pinned: &PinnedSystem, pins: &[Pin]) -> Option<Capacitance> {

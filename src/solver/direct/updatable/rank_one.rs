@@ -201,7 +201,7 @@ impl RankOneUpdate<'_> {
     }
 
     #[cfg(not(target_arch = "x86_64"))]
-    fn path(&mut self, first: usize, recurrence: &mut Recurrence) {
+    fn run(&mut self, first: usize, recurrence: &mut Recurrence) {
         // SAFETY: lengths were checked.
         unsafe { self.run_simd::<f64, f64>(first, recurrence) }
     }
@@ -402,12 +402,12 @@ impl RankOneUpdate<'_> {
             let lower = self.factor.lower.as_mut_ptr();
             let upper = self.factor.upper.as_mut_ptr();
             let mut undo_pos = self.undo_len;
-            let undo_len = self.undo.values.as_mut_ptr();
+            let undo_values = self.undo.values.as_mut_ptr();
             let undo: [[*mut f64; 2]; K] = std::array::from_fn(|k| {
                 let start = undo_pos + (K - 1 - k);
                 let len = columns[k].len as usize;
                 undo_pos += 2 * len;
-                [undo_len.add(start), undo_len.add(start + len)]
+                [undo_values.add(start), undo_values.add(start + len)]
             });
             self.undo_len = undo_pos;
             let tail = PanelTail::<K> {

@@ -275,11 +275,11 @@ impl Planner {
     }
 
     /// Abandons a run for a strategy that is predicted to take `other`.
-    fn abandon(&mut self, run: Run, other: Duration) {
+    fn abandon(&mut self, run: Run, alternative: Duration) {
         // This includes the time spent before later updates arrived.
-        let spent = self.budgets.abandon(run.strategy, other);
+        let spent = self.budgets.abandon(run.strategy, alternative);
         self.calibration_mut(run.strategy)
-            .record_failure(run.estimated_work, (spent + other).as_secs_f64());
+            .record_failure(run.estimated_work, (spent + alternative).as_secs_f64());
     }
 
     /// Returns the index of the strategy whose run continues, if no update has arrived since.

@@ -320,7 +320,7 @@ impl LiveSystem {
 
     /// One sweep over all rows, `xᵢ += (bᵢ − aᵢ · x) / aᵢᵢ`. Whether rows can be moved is counted where
     /// `CHECK_ROUNDING`: it takes a quarter of the time of a sweep in cache.
-    fn sweep<const REACH: u8, const CHECK_ROUNDING: bool>(
+    fn sweep<const ACCESS_PATTERN: u8, const CHECK_ROUNDING: bool>(
         &self,
         inverses: &[u32],
         x: &mut [f64],
@@ -333,7 +333,7 @@ impl LiveSystem {
         let mut stats = SweepStats { sum_of_squares: 0.0, active_rows: 0 };
         for (row, (inverse, b)) in inverses.iter().zip(&self.rhs).enumerate() {
             // SAFETY: `row` is below n, the length of `x`.
-            let mut r = b - unsafe { rows.row_dot::<REACH>(row, x) };
+            let mut r = b - unsafe { rows.row_dot::<ACCESS_PATTERN>(row, x) };
             if has_overlay {
                 while let Some(entry) = overlaid.next_if(|entry| entry.row as usize == row) {
                     r -= entry.value * x[entry.col as usize];

@@ -85,7 +85,7 @@ impl LiveState {
     }
 
     /// Which corrections would change anything.
-    pub fn remedies(&self) -> AvailableCorrections {
+    pub fn available_corrections(&self) -> AvailableCorrections {
         AvailableCorrections {
             can_damp: false,
             can_precondition: !self.warm.is_direct(),

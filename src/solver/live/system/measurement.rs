@@ -64,11 +64,11 @@ impl LiveSystem {
     }
 
     /// An `x` that was taken over has a measured residual beside the one that was tracked for it.
-    pub(crate) fn record_run_deviation(&mut self, tracked: &Iterate, loss: ResidualGap) {
+    pub(crate) fn record_run_deviation(&mut self, tracked: &Iterate, gap: ResidualGap) {
         let scale = self.threshold_sum().max(f64::MIN_POSITIVE);
         let norms = (tracked.norm, self.residual_norm());
         let limit = || kernel::norm2(&self.measurement_slacks(&tracked.x));
-        let excess = loss.excess(norms, scale, limit);
+        let excess = gap.excess(norms, scale, limit);
         self.deviation = max_abs_step(self.deviation, excess);
     }
 

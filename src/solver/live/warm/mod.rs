@@ -481,7 +481,7 @@ impl WarmMethod {
         let (start, run_state) = run.parts(system);
         let problem = problem(system, start.rhs(), target, limits, self.iteration);
         let problem = Problem { corrections: start.corrections(), ..problem };
-        let was_setup = self.method.is_ready();
+        let was_ready = self.method.is_ready();
         // Diagnosing a singular matrix is left to a solve from scratch.
         self.method.assume_nonsingular();
         match self.method.step(&problem, &mut run_state.iterate) {
@@ -490,7 +490,7 @@ impl WarmMethod {
                 if !self.choice.candidate.has_long_setup() {
                     return None;
                 }
-                if was_setup && self.staleness.is_stale() {
+                if was_ready && self.staleness.is_stale() {
                     // A factor of another matrix gave up: that says nothing of its kind.
                     self.rebuild();
                 } else {

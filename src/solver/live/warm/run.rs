@@ -75,9 +75,11 @@ impl IterationRun {
         let norm = crate::sparse::kernel::norm2(&r);
         // Kept residuals are true up to the rounding that their keeper accounts for.
         let iterate = Iterate { x, r, norm, is_true_residual: true };
-        let watch = StallDetector::new(method, stall_window, 0, norm);
-        let monitor =
-            ConvergenceMonitor { peak_norm: norm, ..ConvergenceMonitor::new(Some(watch), norm) };
+        let stall_detector = StallDetector::new(method, stall_window, 0, norm);
+        let monitor = ConvergenceMonitor {
+            peak_norm: norm,
+            ..ConvergenceMonitor::new(Some(stall_detector), norm)
+        };
         Self {
             state: RunProgress { iterate, monitor, iterations: 0 },
             start: StartSnapshot::new(system, goal.version, goal.threshold),
@@ -181,8 +183,8 @@ impl RunProgress {
     ) -> Result<Work, StopReason> {
         self.iterations += 1;
         let (iteration, threshold) = (self.iterations, problem.threshold);
-        let outlook = IterationContext { iteration, iterations_left, threshold };
-        let check = self.monitor.after_iteration(problem, method, &mut self.iterate, outlook);
+        let context = IterationContext { iteration, iterations_left, threshold };
+        let check = self.monitor.after_iteration(problem, method, &mut self.iterate, context);
         check.stop_reason.map_or(Ok(check.measurement_work.unwrap_or_default()), Err)
     }
 }

@@ -236,7 +236,7 @@ impl WarmMethod {
 }
 
 fn is_same(a: &Candidate, b: &Candidate) -> bool {
-    (a.method, a.preconditioner, a.shape) == (b.method, b.preconditioner, b.shape)
+    (a.method, a.preconditioner, a.symmetry_class) == (b.method, b.preconditioner, b.symmetry_class)
 }
 
 fn prepared(description: String, work: Work) -> WorkReport {

@@ -213,7 +213,7 @@ mod tests {
             method,
             preconditioner: PreconditionerName::Ilu,
             reason: String::new(),
-            shape: SymmetryClass::General,
+            symmetry_class: SymmetryClass::General,
             max_flops: f64::INFINITY,
         };
         let work = |nonzeros| Work { nonzeros, flops: 0 };

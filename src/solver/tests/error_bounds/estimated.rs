@@ -3,7 +3,7 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
-use super::live_entries::live_by;
+use super::live_entries::live_with_method;
 use super::power_grid;
 use crate::advanced::random::{uniform, uniform_index, uniform_signed};
 use crate::advanced::{LinearSystem, Strategy};
@@ -45,7 +45,9 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
         let n = a.len();
         let mut b: Vec<f64> = (0..n).map(|_| uniform_signed(&mut rng)).collect();
         let system = system_from_dense(&a, b.clone());
-        let Some(mut live) = with_estimate(live_by(system, MethodName::Direct)) else { continue };
+        let Some(mut live) = with_estimate(live_with_method(system, MethodName::Direct)) else {
+            continue;
+        };
         for _ in 0..10 {
             // Not worked in: the error is that of one to four residuals.
             let mut update = Update::default();
@@ -86,7 +88,7 @@ fn estimate_is_rarely_below_true_error() {
 
 #[test]
 fn indefinite_grid_gets_useful_estimate() {
-    let live = live_by(power_grid("case9241pegase"), MethodName::Hybrid);
+    let live = live_with_method(power_grid("case9241pegase"), MethodName::Hybrid);
     let mut live = with_estimate(live).expect("a factor");
     let before = live.copy_x();
     let mut update = Update::default();
@@ -109,7 +111,7 @@ fn biharmonic(side: usize) -> LinearSystem {
 
 #[test]
 fn failed_scaling_search_falls_back_to_estimate_without_retry() {
-    let mut live = live_by(biharmonic(12), MethodName::Hybrid);
+    let mut live = live_with_method(biharmonic(12), MethodName::Hybrid);
     let job = live.detach_proof_search().expect("a search for a witness");
     live.install_setup(job.run());
     assert!(!live.wants_proof());

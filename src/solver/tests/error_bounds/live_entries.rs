@@ -30,7 +30,7 @@ fn live_to_tolerance(system: LinearSystem, tolerance: f64) -> LiveSolver {
 }
 
 /// The same by a method, to 1e-10.
-pub fn live_by(system: LinearSystem, method: MethodName) -> LiveSolver {
+pub fn live_with_method(system: LinearSystem, method: MethodName) -> LiveSolver {
     LiveSolver::solved(system, None, Options { method, tolerance: 1e-10, ..Options::default() })
 }
 

@@ -114,7 +114,7 @@ fn sufficient_and_insufficient(required: &str) -> (&str, &str) {
 /// Tokens that look like those of the provider and must not be taken, each with what is wrong with it.
 fn invalid_tokens(provider: &OpenIdProvider) -> Vec<(&'static str, String)> {
     let forged = |signature, claims: Value| provider.forge(signature, &json!({}), &claims);
-    let good = Signature::Good(Algorithm::Rs256);
+    let good = Signature::Valid(Algorithm::Rs256);
     vec![
         ("expired", forged(good, json!({ "exp": -1 }))),
         ("without an end", forged(good, json!({ "exp": null }))),

@@ -37,8 +37,8 @@ fn public_address_requires_access_config() {
 fn sessions_keep_their_tenant_after_restart() {
     let dir = tempfile::tempdir().unwrap();
     let [access, store] = ["access.yaml", "store"].map(|name| dir.path().join(name));
-    let [anna, eve] = ["grid", "heat"].map(|tenant| ApiKey::new("a", tenant, "solve"));
-    fs::write(&access, access_yaml(&[&anna, &eve], UNLIMITED)).unwrap();
+    let [owner, outsider] = ["grid", "heat"].map(|tenant| ApiKey::new("a", tenant, "solve"));
+    fs::write(&access, access_yaml(&[&owner, &outsider], UNLIMITED)).unwrap();
     let args = ["--access", access.to_str().unwrap(), "--store", store.to_str().unwrap()];
     let args = [&args[..], &["--durability", "sync"]].concat();
     let send = |server: &Process, request_line: &str, key: &ApiKey, body: &str| {
@@ -47,15 +47,15 @@ fn sessions_keep_their_tenant_after_restart() {
     };
     let mut server = Process::start(&args);
     let body = poisson(6, "hybrid", json!({ "live": true }));
-    let opened = send(&server, "POST /api/v1/sessions", &anna, &body).json();
+    let opened = send(&server, "POST /api/v1/sessions", &owner, &body).json();
     let path = format!("/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());
     server.kill();
     let server = Process::start(&args);
     for method in ["GET", "DELETE"] {
-        assert_eq!(send(&server, &format!("{method} {path}"), &eve, "").status, 404);
+        assert_eq!(send(&server, &format!("{method} {path}"), &outsider, "").status, 404);
     }
     let listed = |key| send(&server, "GET /api/v1/status", key, "").json()["sessions"].clone();
-    assert_eq!(listed(&eve), json!([]));
-    assert_eq!(listed(&anna)[0]["tenant"], "grid");
-    assert_eq!(send(&server, &format!("GET {path}"), &anna, "").status, 200);
+    assert_eq!(listed(&outsider), json!([]));
+    assert_eq!(listed(&owner)[0]["tenant"], "grid");
+    assert_eq!(send(&server, &format!("GET {path}"), &owner, "").status, 200);
 }

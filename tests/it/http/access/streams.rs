@@ -169,13 +169,13 @@ fn stream_quota_is_enforced_and_slots_are_released() {
 
 #[test]
 fn rate_limits_are_enforced_and_reported_except_for_admins() {
-    let [anna, other, root] = [("anna", "read, change"), ("other", "read"), ("root", "admin")]
+    let [meter, other, root] = [("anna", "read, change"), ("other", "read"), ("root", "admin")]
         .map(|(name, permissions)| ApiKey::new(name, "grid", permissions));
     let extra_config = "limits: {user: {requests: 5/1h}, address: {requests: 8/1h}}";
-    let server = AuthServer::start(&[&anna, &other, &root], extra_config);
+    let server = AuthServer::start(&[&meter, &other, &root], extra_config);
     let status = |key: &ApiKey| server.request("GET /api/v1/status", Some(&key.header()), "");
     for remaining in (0..5).rev() {
-        let response = status(&anna);
+        let response = status(&meter);
         assert_eq!(response.status, 200);
         assert_eq!(
             response.header("ratelimit-policy"),
@@ -184,7 +184,7 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
         let rate_limit = response.header("ratelimit").unwrap();
         assert!(rate_limit.starts_with(&format!("\"user\";r={remaining};t=")), "{rate_limit}");
     }
-    let rejected = status(&anna);
+    let rejected = status(&meter);
     assert_eq!((rejected.status, rejected.header("retry-after")), (429, Some("720")));
     assert_eq!(rejected.json()["violated-policies"], json!(["user"]));
     // Strangers use up a quota of their own, and not that of others at their address.
@@ -195,15 +195,17 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
     // Changes and solutions are not counted, but whoever is not let in is.
     let session = server.open(&root);
     for _ in 0..20 {
-        post_update(&server, &session, &anna);
+        post_update(&server, &session, &meter);
         let request_line = format!("GET /api/v1/sessions/{session}/solution");
-        assert_eq!(server.request(&request_line, Some(&anna.header()), "").status, 200);
+        assert_eq!(server.request(&request_line, Some(&meter.header()), "").status, 200);
         assert_eq!(server.request(&request_line, None, "").status, 429);
     }
     // Other limits hold at once, whatever was used up before.
-    server
-        .set_config("limits: {user: {requests: 50/1h}, address: {requests: off}}", &[&anna, &root]);
-    assert_eq!(status(&anna).status, 200);
+    server.set_config(
+        "limits: {user: {requests: 50/1h}, address: {requests: off}}",
+        &[&meter, &root],
+    );
+    assert_eq!(status(&meter).status, 200);
     for _ in 0..20 {
         let response = status(&root);
         assert_eq!((response.status, response.header("ratelimit")), (200, None));
@@ -214,9 +216,9 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
 /// A client may write into `X-Forwarded-For` what it likes.
 #[test]
 fn rate_limit_behind_proxy_ignores_spoofed_forwarded_for() {
-    let anna = ApiKey::new("anna", "grid", "read");
+    let dashboard = ApiKey::new("anna", "grid", "read");
     let extra_config = "limits: {user: {requests: off}, address: {requests: 100/24h}}";
-    let server = AuthServer::behind_proxies(&["127.0.0.1"], &[&anna], extra_config);
+    let server = AuthServer::behind_proxies(&["127.0.0.1"], &[&dashboard], extra_config);
     let nginx = Nginx::start(server.inner.address);
     let requests = (0..1_000).map(|index| {
         format!(
@@ -224,7 +226,7 @@ fn rate_limit_behind_proxy_ignores_spoofed_forwarded_for() {
              header = \"x-forwarded-for: 10.{}.{}.7\"\noutput = /dev/null\nsilent\n\
              interface = 127.0.0.2\nwrite-out = \"%{{http_code}}\\n\"\n",
             nginx.address,
-            anna.header(),
+            dashboard.header(),
             index / 250,
             index % 250
         )
@@ -242,7 +244,7 @@ fn rate_limit_behind_proxy_ignores_spoofed_forwarded_for() {
     assert_eq!((count("200"), count("429")), (100, 900), "{responses}");
     // Others are served.
     let status = "GET /api/v1/status";
-    assert_eq!(server.request(status, Some(&anna.header()), "").status, 200);
+    assert_eq!(server.request(status, Some(&dashboard.header()), "").status, 200);
 }
 
 #[test]

@@ -50,7 +50,7 @@ fn signed_tokens_are_accepted_across_key_rotation() {
     assert_eq!(provider.request_counts().jwks, 2);
     // Names of keys that nobody has make no traffic.
     for index in 0..50 {
-        let good = Signature::Good(Algorithm::Es256);
+        let good = Signature::Valid(Algorithm::Es256);
         let token = provider.forge(good, &json!({ "kid": format!("none-{index}") }), &json!({}));
         assert_eq!(status(&server, &token), 401);
     }

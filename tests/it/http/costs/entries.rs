@@ -78,8 +78,8 @@ fn invalid_session_entry_queries_are_rejected() {
     assert_eq!(pointers(&problem), ["/entries/1", "/entries/2"]);
     let system = json!({"matrix": [[2, 1], [1, 3]], "vector": [1, 2]}).to_string();
     let created = post_json(server.address, "/api/v1/sessions", &system).json();
-    let solved = created["session_id"].as_str().unwrap();
-    let problem = post_rejected(&server, path, &body(solved), 409, "not-live");
+    let non_live = created["session_id"].as_str().unwrap();
+    let problem = post_rejected(&server, path, &body(non_live), 409, "not-live");
     assert!(problem["hint"].is_string(), "{problem}");
     let both = json!({"session_id": session, "matrix": [[1]], "vector": [1], "entries": [0]});
     let problem = post_rejected(&server, path, &both.to_string(), 422, "invalid-request");

@@ -108,7 +108,7 @@ fn rejected_lines_do_not_affect_other_lines() {
         request(server.address, &post, &NDJSON_HEADERS, body.as_bytes()).frames().collect()
     };
     let acks = send("");
-    let statuses: Vec<&str> = acks.iter().filter_map(|send| send["status"].as_str()).collect();
+    let statuses: Vec<&str> = acks.iter().filter_map(|ack| ack["status"].as_str()).collect();
     assert_eq!(statuses, ["accepted", "rejected", "rejected", "duplicate", "accepted"]);
     assert_eq!(acks[1]["problem"]["errors"][0]["current"], current);
     oracle.rhs[3] += 1.0;
@@ -116,7 +116,7 @@ fn rejected_lines_do_not_affect_other_lines() {
     oracle.check(&server, &session, 2);
     // A sender that does not read meanwhile hears of what was refused, and how many there were.
     let acks = send("?acknowledge=rejected");
-    let lines: Vec<u64> = acks.iter().filter_map(|send| send["line"].as_u64()).collect();
+    let lines: Vec<u64> = acks.iter().filter_map(|ack| ack["line"].as_u64()).collect();
     assert_eq!(lines, [2, 3]);
     let end = json!({"type": "end", "accepted": 0, "duplicates": 3, "rejected": 2});
     assert_eq!(acks.last().unwrap(), &end);
