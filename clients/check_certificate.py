@@ -23,7 +23,7 @@ def unhex(text):
     return struct.unpack("32s", bytes.fromhex(text))[0]
 
 
-def message(statement):
+def signed_message(statement):
     """What validators sign."""
     return b"".join([
         b"weir confirmed 1\n",
@@ -37,12 +37,12 @@ def message(statement):
     ])
 
 
-def members(pairs):
+def reject_duplicate_fields(pairs):
     """Of two with one name, other readers might take the one that was not checked."""
     return dict(pairs) if len(dict(pairs)) == len(pairs) else sys.exit("not certified: a member comes twice")
 
 
-def misfit(certificate, validators, solution=None):
+def find_problem(certificate, validators, solution=None):
     """What does not fit, or None."""
     try:
         if "statement" not in certificate and "x" not in certificate:
@@ -50,15 +50,15 @@ def misfit(certificate, validators, solution=None):
         statement, signatures = certificate["statement"], certificate["signatures"]
         if len(statement) != 10 or set(certificate) - {"statement", "signatures", "x"}:
             return "it has members that nobody has signed"
-        keys = {it["name"]: unhex(it["public_key"]) for it in validators["validators"]}
+        keys = {validator["name"]: unhex(validator["public_key"]) for validator in validators["validators"]}
         if len(set(keys.values())) != len(validators["validators"]):
             return "two validators have one name or one key"
         listed = b"".join(key + name.encode() + b"\n" for name, key in keys.items())
         if blake3(listed).digest() != unhex(statement["validators_digest"]):
             return "it names another list of validators"
-        for signed in signatures:
-            VerifyKey(keys[signed["validator"]]).verify(message(statement), bytes.fromhex(signed["signature"]))
-        if len({signed["validator"] for signed in signatures}) != len(signatures):
+        for signature in signatures:
+            VerifyKey(keys[signature["validator"]]).verify(signed_message(statement), bytes.fromhex(signature["signature"]))
+        if len({signature["validator"] for signature in signatures}) != len(signatures):
             return "a validator has signed twice"
         if len(signatures) < 2 * len(keys) // 3 + 1:
             return "too few validators have signed"
@@ -73,7 +73,7 @@ def misfit(certificate, validators, solution=None):
 if __name__ == "__main__":
     if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
-    documents = [json.loads(Path(name).read_bytes(), object_pairs_hook=members) for name in sys.argv[1:]]
-    if found := misfit(*documents):
-        sys.exit(f"not certified: {found}")
+    documents = [json.loads(Path(name).read_bytes(), object_pairs_hook=reject_duplicate_fields) for name in sys.argv[1:]]
+    if problem := find_problem(*documents):
+        sys.exit(f"not certified: {problem}")
     print("certified:", json.dumps(documents[0].get("certificate", documents[0])["statement"], indent=2))

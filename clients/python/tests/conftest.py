@@ -13,10 +13,10 @@ from weir import _server
 @pytest.fixture
 def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[weir.Server]:
     """A server that nobody else uses."""
-    own = _server.OwnServer()
-    monkeypatch.setattr(_server, "_connected", own)
-    yield own
-    own.leave()
+    private = _server.PrivateServer()
+    monkeypatch.setattr(_server, "_connected", private)
+    yield private
+    private.disconnect()
 
 
 @pytest.fixture

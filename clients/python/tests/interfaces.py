@@ -18,10 +18,10 @@ from scipy import sparse
 from weir import _server
 from weir._binary import find_binary
 
-PRODUCTS_MAX = 1_000_000
+MAX_PRODUCTS = 1_000_000
 """The work budget for one version of a live system, in matrix-vector products."""
 
-FRAMES_MAX = 20_000
+MAX_FRAMES = 20_000
 """The budget for the frames of one version. It catches loops that report no arithmetic."""
 
 
@@ -29,7 +29,7 @@ FRAMES_MAX = 20_000
 class Result:
     """The outcome of one solve."""
 
-    verdict: str
+    outcome: str
     """``converged``, or the code of the error."""
     x: np.ndarray | None = None
     bound: float = math.inf
@@ -41,12 +41,12 @@ class Result:
     """The message that explains the verdict, if the interface gives one."""
 
 
-def result_of(verdict: str, detail: str, x: Any, document: dict[str, Any]) -> Result:
+def parse_result(outcome: str, detail: str, x: Any, document: dict[str, Any]) -> Result:
     """Reads the accuracy fields that the CLI and the HTTP API share."""
     bound = document["error_bound"]
     absolute = bound.get("absolute")
     return Result(
-        verdict,
+        outcome,
         np.asarray(x, float),
         math.inf if absolute is None else absolute,
         bound["kind"],
@@ -57,7 +57,7 @@ def result_of(verdict: str, detail: str, x: Any, document: dict[str, Any]) -> Re
     )
 
 
-def by_cli(A: Any, b: np.ndarray, **options: Any) -> Result:
+def via_cli(A: Any, b: np.ndarray, **options: Any) -> Result:
     with tempfile.TemporaryDirectory() as name:
         matrix, vector, output = (Path(name, file) for file in ("A.npz", "b.npy", "x.mtx"))
         sparse.save_npz(matrix, A, compressed=False)
@@ -65,7 +65,7 @@ def by_cli(A: Any, b: np.ndarray, **options: Any) -> Result:
         flags = [f"--{name}={value}" for name, value in options.items()]
         command = [find_binary(), "solve", matrix, vector, "--json", "--output", output, *flags]
         report = json.loads(subprocess.run(command, capture_output=True, text=True).stdout)
-        return result_of(report["end_reason"], report["detail"], scipy.io.mmread(output).ravel(), report)
+        return parse_result(report["end_reason"], report["detail"], scipy.io.mmread(output).ravel(), report)
 
 
 def request(target: str, document: Any = None, method: str | None = None) -> bytes:
@@ -73,30 +73,30 @@ def request(target: str, document: Any = None, method: str | None = None) -> byt
     address = _server.current().address()
     headers = {"content-type": "application/json"} | ({"authorization": f"Bearer {address.key}"} if address.key else {})
     body = None if document is None else json.dumps(document).encode()
-    asked = urllib.request.Request(f"{_server.current().url}/api/v1/{target}", body, headers, method=method)
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(asked) as response:
+    http_request = urllib.request.Request(f"{_server.current().url}/api/v1/{target}", body, headers, method=method)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(http_request) as response:
         return response.read()
 
 
-def by_http(A: Any, b: np.ndarray, **options: Any) -> Result:
+def via_http(A: Any, b: np.ndarray, **options: Any) -> Result:
     entries = sparse.coo_array(A)
     data = {"values": entries.data.tolist(), "row_indices": entries.row.tolist(), "col_indices": entries.col.tolist()}
     matrix = {"rows": len(b), "cols": len(b), "format": "coo", "data": data}
     lines = request("solve-stream", {"matrix": matrix, "vector": b.tolist(), "options": options}).splitlines()
     frames = {frame["type"]: frame for frame in map(json.loads, lines)}
-    return result_of(frames["end"]["reason"], frames["end"]["detail"], frames["solution"]["x"], frames["solution"])
+    return parse_result(frames["end"]["reason"], frames["end"]["detail"], frames["solution"]["x"], frames["solution"])
 
 
-def by_python(A: Any, b: np.ndarray, **options: Any) -> Result:
-    return _observed(lambda: weir.solve(A, b, **options))
+def via_python(A: Any, b: np.ndarray, **options: Any) -> Result:
+    return _capture(lambda: weir.solve(A, b, **options))
 
 
-def by_live(A: Any, b: np.ndarray, **options: Any) -> Result:
+def via_live(A: Any, b: np.ndarray, **options: Any) -> Result:
     with weir.live(A, b, **options) as system:
         return read(system)
 
 
-def by_update(A: Any, b: np.ndarray, **options: Any) -> Result:
+def via_update(A: Any, b: np.ndarray, **options: Any) -> Result:
     """Reaches the system by an update of a live system with another right-hand side."""
     with weir.live(A, A @ np.linspace(1, 2, len(b)), **options) as system:
         read(system)
@@ -104,11 +104,11 @@ def by_update(A: Any, b: np.ndarray, **options: Any) -> Result:
         return read(system)
 
 
-def by_spsolve(A: Any, b: np.ndarray) -> Result:
-    return _observed(lambda: weir.spsolve(A, b))
+def via_spsolve(A: Any, b: np.ndarray) -> Result:
+    return _capture(lambda: weir.spsolve(A, b))
 
 
-def by_factorized(A: Any, b: np.ndarray) -> Result:
+def via_factorized(A: Any, b: np.ndarray) -> Result:
     def second_solve() -> np.ndarray:
         solve = weir.factorized(A)
         with warnings.catch_warnings():
@@ -116,7 +116,7 @@ def by_factorized(A: Any, b: np.ndarray) -> Result:
             solve(A @ np.linspace(1e9, 2e9, len(b)).round())
         return solve(b)
 
-    return _observed(second_solve)
+    return _capture(second_solve)
 
 
 def read(system: weir.Live) -> Result:
@@ -125,30 +125,30 @@ def read(system: weir.Live) -> Result:
     while True:
         status = json.loads(request(session))
         if status["settled"] or "unsolvable_reason" in status:
-            return _observed(lambda: system)
+            return _capture(lambda: system)
         first = first or status
-        assert status["flops"] - first["flops"] <= 2 * PRODUCTS_MAX * status["nonzeros"], f"livelock: {status}"
-        assert status["sequence"] - first["sequence"] <= FRAMES_MAX, f"livelock: {status}"
+        assert status["flops"] - first["flops"] <= 2 * MAX_PRODUCTS * status["nonzeros"], f"livelock: {status}"
+        assert status["sequence"] - first["sequence"] <= MAX_FRAMES, f"livelock: {status}"
         request(f"{session}/solution?settled=1&wait_ms=200&indices=0")
 
 
-def _observed(solve: Callable[[], Any]) -> Result:
+def _capture(solve: Callable[[], Any]) -> Result:
     """Runs a call of the package and collects its exception or warnings."""
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         try:
-            answer = solve()
-            x = answer if isinstance(answer, np.ndarray) else answer.x
+            returned = solve()
+            x = returned if isinstance(returned, np.ndarray) else returned.x
         except weir.SolveError as error:
             return Result(error.reason, error.x, detail=str(error))
     messages = [str(warning.message) for warning in caught]
     accuracy = [message for message in messages if "one of many" not in message]
     result = Result("converged", x, warning=accuracy[0] if accuracy else None, is_unique=accuracy == messages)
-    if not isinstance(answer, np.ndarray):
-        result.bound, result.bound_kind = answer.error_bound, answer.error_bound_kind
-        result.rounding_limited = answer.rounding_limited
+    if not isinstance(returned, np.ndarray):
+        result.bound, result.bound_kind = returned.error_bound, returned.error_bound_kind
+        result.rounding_limited = returned.rounding_limited
     return result
 
 
-WITH_OPTIONS = {"cli": by_cli, "http": by_http, "python": by_python, "live": by_live, "update": by_update}
-DROP_INS = {"spsolve": by_spsolve, "factorized": by_factorized}
+WITH_OPTIONS = {"cli": via_cli, "http": via_http, "python": via_python, "live": via_live, "update": via_update}
+DROP_INS = {"spsolve": via_spsolve, "factorized": via_factorized}

@@ -14,18 +14,18 @@ from typing import Any
 import numpy as np
 import pytest
 import weir
-from stepping import wait_until
-from test_process import LONG
+from helpers import wait_until
+from test_process import SLOW_SOLVE
 from weir import _server
 from weir._binary import find_binary
 
 
-class Guarded:
+class AuthServer:
     """A server, and the file of the keys that it takes."""
 
     def __init__(self, folder: Path, limits: str) -> None:
         self._file = folder / "access.yaml"
-        self.operator = self.key("operator", "admin")
+        self.admin_key = self.key("operator", "admin")
         if limits:
             self._file.write_text(self._file.read_text() + f"limits: {limits}\n")
         command = [find_binary(), "serve", "--bind", "127.0.0.1:0", "--store", "none", "--access", str(self._file)]
@@ -34,28 +34,28 @@ class Guarded:
         assert found
         self.url = found[0].decode()
 
-    def key(self, name: str, may: str) -> str:
+    def key(self, name: str, permissions: str) -> str:
         """A new key, as people make them."""
-        command = [find_binary(), "key", "--name", name, "--permissions", may, "--add", str(self._file)]
+        command = [find_binary(), "key", "--name", name, "--permissions", permissions, "--add", str(self._file)]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
-    def take_out(self, name: str) -> None:
+    def revoke(self, name: str) -> None:
         lines = self._file.read_text().splitlines()
         self._file.write_text("\n".join(line for line in lines if f'"{name}"' not in line))
 
-    def asked(self, target: str) -> Any:
+    def get(self, target: str) -> Any:
         """What it answers to its operator, who uses a plain client."""
-        headers = {"authorization": f"Bearer {self.operator}"}
+        headers = {"authorization": f"Bearer {self.admin_key}"}
         return urllib.request.urlopen(urllib.request.Request(f"{self.url}/api/v1/{target}", headers=headers))
 
     def sessions(self) -> list[dict[str, Any]]:
-        with self.asked("status") as answer:
-            return list(json.load(answer)["sessions"])
+        with self.get("status") as response:
+            return list(json.load(response)["sessions"])
 
-    def updates(self, session: str, version: int) -> list[datetime]:
+    def state_times(self, session: str, version: int) -> list[datetime]:
         """When each state of a session was announced, up to that of this version."""
         times = []
-        with self.asked(f"sessions/{session}/stream?from_sequence=1") as stream:
+        with self.get(f"sessions/{session}/stream?from_sequence=1") as stream:
             for frame in map(json.loads, stream):
                 if frame["type"] == "iteration_update":
                     times.append(datetime.fromisoformat(frame["timestamp"].replace("Z", "+00:00")))
@@ -71,8 +71,8 @@ def limits() -> str:
 
 
 @pytest.fixture
-def guarded(tmp_path: Path, limits: str) -> Iterator[Guarded]:
-    server = Guarded(tmp_path, limits)
+def auth_server(tmp_path: Path, limits: str) -> Iterator[AuthServer]:
+    server = AuthServer(tmp_path, limits)
     yield server
     weir.connect(None)
     server.process.kill()
@@ -80,96 +80,96 @@ def guarded(tmp_path: Path, limits: str) -> Iterator[Guarded]:
     server.process.stdout.close()
 
 
-def test_a_key_does_what_it_allows_and_the_rest_is_refused_with_the_right_that_it_needs(guarded: Guarded) -> None:
+def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: AuthServer) -> None:
     for key in (None, "weir_x"):
         with pytest.raises(weir.AuthenticationError, match="key"):
-            weir.connect(guarded.url, key)
-    weir.connect(guarded.url, guarded.key("anna", "solve,change"))
+            weir.connect(auth_server.url, key)
+    weir.connect(auth_server.url, auth_server.key("anna", "solve,change"))
     assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
-    with weir.live(2 * np.eye(2), [2, 4]) as ours:
-        reader = weir.connect(guarded.url, guarded.key("reader", "read")).attach(ours.session_id)
+    with weir.live(2 * np.eye(2), [2, 4]) as system:
+        reader = weir.connect(auth_server.url, auth_server.key("reader", "read")).attach(system.session_id)
         assert reader.x.tolist() == [1, 2]
-        with pytest.raises(weir.PermissionDenied, match="change") as refused:
+        with pytest.raises(weir.PermissionDenied, match="change") as raised:
             reader.add(0, 1)
-        assert refused.value.required_permission == "change"
-        with pytest.raises(weir.PermissionDenied) as refused:
+        assert raised.value.required_permission == "change"
+        with pytest.raises(weir.PermissionDenied) as raised:
             weir.solve(np.eye(2), [1, 1])
-        assert refused.value.required_permission == "solve"
-        meter = weir.connect(guarded.url, guarded.key("meter", "change")).attach(ours.session_id)
+        assert raised.value.required_permission == "solve"
+        meter = weir.connect(auth_server.url, auth_server.key("meter", "change")).attach(system.session_id)
         meter.set([0, 1], [4, 8])
         meter.add(1, 2)
         assert reader.x == pytest.approx([2, 5], rel=1e-7)
-        with pytest.raises(weir.PermissionDenied) as refused:
+        with pytest.raises(weir.PermissionDenied) as raised:
             meter.x  # noqa: B018
-        assert refused.value.required_permission == "read"
+        assert raised.value.required_permission == "read"
         with pytest.raises(weir.PermissionDenied, match="each entry"):
             meter.set(slice(None), 1)
 
 
-class Tokens:
+class TokenProvider:
     """Gives the present key, as a login service does."""
 
-    def __init__(self, server: Guarded) -> None:
+    def __init__(self, server: AuthServer) -> None:
         self._server = server
-        self.given = 0
-        self.replace()
+        self.issued = 0
+        self.rotate()
 
-    def replace(self) -> None:
+    def rotate(self) -> None:
         """The key that was good up to now no longer is."""
-        self.given += 1
-        self.present = self._server.key(f"token-{self.given}", "solve,change")
-        self._server.take_out(f"token-{self.given - 1}")
+        self.issued += 1
+        self.current = self._server.key(f"token-{self.issued}", "solve,change")
+        self._server.revoke(f"token-{self.issued - 1}")
 
     def __call__(self) -> str:
-        return self.present
+        return self.current
 
 
-def test_systems_and_their_streams_go_on_when_a_token_is_replaced(guarded: Guarded) -> None:
-    tokens = Tokens(guarded)
-    weir.connect(guarded.url, tokens)
+def test_live_systems_and_streams_survive_token_rotation(auth_server: AuthServer) -> None:
+    tokens = TokenProvider(auth_server)
+    weir.connect(auth_server.url, tokens)
     with weir.live(2 * np.eye(2), [2, 4]) as system:
         system.add(0, 2)
         states = system.states()
         seen = [next(states)]
         for _ in range(2):
-            tokens.replace()
+            tokens.rotate()
             # The stream has the token before, so it ends. Nobody asks for more of it yet.
-            wait_until(lambda: guarded.sessions()[0]["subscribers"] == 0)
+            wait_until(lambda: auth_server.sessions()[0]["subscribers"] == 0)
             for _ in range(3):
                 system.add(0, 2)
                 assert system.x[1] == 2
             seen += islice(states, 3)
         assert system.x == pytest.approx([8, 2], rel=1e-7)
-        assert [session["session_id"] for session in guarded.sessions()] == [system.session_id]
-        times = guarded.updates(system.session_id, 7)
+        assert [session["session_id"] for session in auth_server.sessions()] == [system.session_id]
+        times = auth_server.state_times(system.session_id, 7)
         assert [state.time for state in seen] == times[-7:], "of each change there is one state"
 
 
-def test_a_solve_outlasts_its_token(guarded: Guarded) -> None:
-    tokens = Tokens(guarded)
-    server = weir.connect(guarded.url, tokens)
+def test_solve_survives_token_rotation(auth_server: AuthServer) -> None:
+    tokens = TokenProvider(auth_server)
+    server = weir.connect(auth_server.url, tokens)
 
-    def replace() -> None:
-        wait_until(lambda: any(session["state"] == "running" for session in guarded.sessions()))
-        tokens.replace()
+    def rotate() -> None:
+        wait_until(lambda: any(session["state"] == "running" for session in auth_server.sessions()))
+        tokens.rotate()
 
-    replacing = threading.Thread(target=replace)
-    replacing.start()
-    with pytest.raises(weir.SolveError) as unsolved:
-        weir.solve(**LONG, time_budget=8)
-    replacing.join()
-    assert unsolved.value.reason == "time_budget"
-    assert server.address().key == tokens.present
-    (session,) = guarded.sessions()
+    rotator = threading.Thread(target=rotate)
+    rotator.start()
+    with pytest.raises(weir.SolveError) as raised:
+        weir.solve(**SLOW_SOLVE, time_budget=8)
+    rotator.join()
+    assert raised.value.reason == "time_budget"
+    assert server.address().key == tokens.current
+    (session,) = auth_server.sessions()
     assert session["end_reason"] == "time_budget", "it was not begun anew"
 
 
-def test_a_key_that_is_taken_out_is_refused_wherever_it_is_used(guarded: Guarded) -> None:
-    weir.connect(guarded.url, guarded.key("anna", "solve,change"))
+def test_revoked_key_is_rejected_for_updates_and_streams(auth_server: AuthServer) -> None:
+    weir.connect(auth_server.url, auth_server.key("anna", "solve,change"))
     with weir.live(2 * np.eye(2), [2, 4]) as system:
         states = system.states()
         next(states)
-        guarded.take_out("anna")
+        auth_server.revoke("anna")
         with pytest.raises(weir.AuthenticationError):
             system.add(0, 1)
         with pytest.raises(weir.AuthenticationError):
@@ -177,22 +177,22 @@ def test_a_key_that_is_taken_out_is_refused_wherever_it_is_used(guarded: Guarded
 
 
 @pytest.mark.parametrize("limits", ["{user: {requests: 3/3s}}"])
-def test_a_program_that_asks_too_often_waits_and_is_told_why(guarded: Guarded) -> None:
-    key = guarded.key("anna", "solve,change")
-    weir.connect(guarded.url, key)
+def test_rate_limited_client_waits_and_warns_once(auth_server: AuthServer) -> None:
+    key = auth_server.key("anna", "solve,change")
+    weir.connect(auth_server.url, key)
     with pytest.warns(weir.WeirWarning, match="limits `user`") as warnings:
         for _ in range(4):
             assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
     assert [warning.category for warning in warnings].count(weir.WeirWarning) == 1
-    assert len(guarded.sessions()) == 4, "none was solved twice"
-    weir.connect(guarded.url, key, patience=0)
-    with pytest.raises(weir.QuotaExceeded) as refused:
+    assert len(auth_server.sessions()) == 4, "none was solved twice"
+    weir.connect(auth_server.url, key, retry_timeout=0)
+    with pytest.raises(weir.QuotaExceeded) as raised:
         for _ in range(4):
             weir.solve(2 * np.eye(2), [2, 4])
-    assert 0 < refused.value.retry_after <= 3
+    assert 0 < raised.value.retry_after <= 3
 
 
-def test_a_server_of_our_own_wants_no_key(server: _server.OwnServer, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_private_server_needs_no_authentication(server: _server.PrivateServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WEIR_KEY", "weir_" + 43 * "x")
     monkeypatch.setenv("WEIR_ACCESS", "/nowhere/access.yaml")
     assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]

@@ -5,18 +5,18 @@ import asyncio
 import numpy as np
 import pytest
 import weir
-from stepping import Stepping, asked, wait_until
-from test_process import LONG, when_running
+from helpers import ChangingGrid, get_json, wait_until
+from test_process import SLOW_SOLVE, when_running
 from weir import aio
 
 
-def test_many_systems_are_solved_and_changed_beside_each_other() -> None:
-    async def follow(seed: int) -> None:
-        steps = Stepping(seed, side=6)
+def test_many_systems_are_updated_concurrently() -> None:
+    async def run_steps(seed: int) -> None:
+        steps = ChangingGrid(seed, side=6)
         async with aio.live(steps.A, steps.b) as system:
             for _ in range(10):
-                differs = steps.step()
-                assert await system.update(steps.A, steps.b) == differs
+                changed = steps.step()
+                assert await system.update(steps.A, steps.b) == changed
                 steps.assert_solved_by(await system.x())
             await system.add(0, 1.0)
             await system.set((0, 0), 9.0)
@@ -24,7 +24,7 @@ def test_many_systems_are_solved_and_changed_beside_each_other() -> None:
             assert len(await system.entries([1, 2])) == 2
 
     async def main() -> None:
-        await asyncio.gather(*(follow(seed) for seed in range(20)))
+        await asyncio.gather(*(run_steps(seed) for seed in range(20)))
         assert (await aio.solve(2 * np.eye(2), [2, 4])).x.tolist() == [1, 2]
         system = await aio.live(np.eye(2), [2, 4])
         await system.close()
@@ -34,7 +34,7 @@ def test_many_systems_are_solved_and_changed_beside_each_other() -> None:
     asyncio.run(main())
 
 
-def test_states_come_while_others_change_the_system() -> None:
+def test_states_arrive_while_the_system_is_updated() -> None:
     async def main() -> None:
         async with aio.live(np.eye(2), [1, 1]) as system:
             seen = 0
@@ -49,13 +49,13 @@ def test_states_come_while_others_change_the_system() -> None:
     asyncio.run(main())
 
 
-def test_a_cancelled_task_ends_its_solve_on_the_server(server: weir.Server) -> None:
+def test_cancelling_a_task_cancels_its_solve_on_the_server(server: weir.Server) -> None:
     async def main() -> None:
-        task = asyncio.create_task(aio.solve(**LONG))
+        task = asyncio.create_task(aio.solve(**SLOW_SOLVE))
         loop = asyncio.get_running_loop()
         when_running(server, lambda: loop.call_soon_threadsafe(task.cancel))
         with pytest.raises(asyncio.CancelledError):
             await task
 
     asyncio.run(main())
-    wait_until(lambda: asked(server.url, "status")["sessions"][0].get("end_reason") == "subscriber_disconnected")
+    wait_until(lambda: get_json(server.url, "status")["sessions"][0].get("end_reason") == "subscriber_disconnected")

@@ -15,7 +15,7 @@ from typing import Any
 import numpy as np
 import pytest
 import weir
-from stepping import asked, wait_until
+from helpers import get_json, wait_until
 
 
 class Proxy(http.server.BaseHTTPRequestHandler):
@@ -29,24 +29,24 @@ class Proxy(http.server.BaseHTTPRequestHandler):
         self.seen.append(self.headers["authorization"])
         body = self.rfile.read(int(self.headers["content-length"] or 0))
         if self.headers["authorization"] != "Bearer sesame":
-            answer, status, content_type = b"who are you?", 401, "text/plain"
+            content, status, content_type = b"who are you?", 401, "text/plain"
         else:
             path = self.path.removeprefix("/weir/api/v1/")
-            of_body = ([body], self.headers["content-type"]) if body else ([], "")
-            answer, response = self.target.insist(lambda: self.ask(path, *of_body))
+            body_args = ([body], self.headers["content-type"]) if body else ([], "")
+            content, response = self.target.retry(lambda: self.forward(path, *body_args))
             status, content_type = response.status, response.headers.get("content-type", "")
         self.send_response(status)
         for name, value in (response.headers if status != 401 else {}).items():
             if name.startswith("weir-"):
                 self.send_header(name, value)
         self.send_header("content-type", content_type)
-        self.send_header("content-length", str(len(answer)))
+        self.send_header("content-length", str(len(content)))
         self.end_headers()
-        self.wfile.write(answer)
+        self.wfile.write(content)
 
     do_POST = do_DELETE = do_GET
 
-    def ask(self, path: str, body: list[bytes], content_type: str) -> Any:
+    def forward(self, path: str, body: list[bytes], content_type: str) -> Any:
         response = self.target.request(self.command, path, body, content_type, self.headers["accept"])
         return response.read(), response
 
@@ -73,56 +73,56 @@ def proxied(server: weir.Server, certificate: Path | None = None) -> Iterator[tu
         proxy.server_close()
 
 
-def use_it() -> None:
+def check_solve_and_live() -> None:
     assert weir.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
     with weir.live(2 * np.eye(2), [2, 4]) as system:
         system.add(0, 2)
         assert system.x == pytest.approx([2, 2], rel=1e-7)
 
 
-def test_a_server_is_named_by_the_environment_or_by_connect(
+def test_server_is_selected_by_the_environment_or_by_connect(
     server: weir.Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     weir.connect(None)
     with proxied(server) as (url, seen):
         monkeypatch.setenv("WEIR_URL", url)
         monkeypatch.setenv("WEIR_KEY", "sesame")
-        use_it()
+        check_solve_and_live()
         # Of the two sessions the live one was closed.
-        wait_until(lambda: len(asked(server.url, "status")["sessions"]) == 1)
+        wait_until(lambda: len(get_json(server.url, "status")["sessions"]) == 1)
         assert set(seen) == {"Bearer sesame"}
         monkeypatch.delenv("WEIR_URL")
         assert weir.connect(url, "sesame").url == url.rstrip("/")
-        use_it()
-        wait_until(lambda: len(asked(server.url, "status")["sessions"]) == 2)
+        check_solve_and_live()
+        wait_until(lambda: len(get_json(server.url, "status")["sessions"]) == 2)
         with pytest.raises(weir.ServerError, match="who are you"):
             weir.connect(url, "open")
         weir.connect(None)
 
 
-def test_an_encrypted_connection_works_where_its_certificate_is_trusted(
+def test_tls_requires_a_trusted_certificate(
     server: weir.Server, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     openssl = shutil.which("openssl")
     assert openssl, "openssl makes the certificate of this test"
     certificate = tmp_path / "both.pem"
     names = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
-    made = ["-keyout", "key.pem", "-out", "certificate.pem", "-days", "2", "-nodes", "-newkey", "rsa:2048", *names]
-    subprocess.run([openssl, "req", "-x509", *made], cwd=tmp_path, check=True, capture_output=True)
+    options = ["-keyout", "key.pem", "-out", "certificate.pem", "-days", "2", "-nodes", "-newkey", "rsa:2048", *names]
+    subprocess.run([openssl, "req", "-x509", *options], cwd=tmp_path, check=True, capture_output=True)
     certificate.write_bytes((tmp_path / "key.pem").read_bytes() + (tmp_path / "certificate.pem").read_bytes())
     with proxied(server, certificate) as (url, _):
         with pytest.raises(weir.ServerError, match="(?i)certificate"):
             weir.connect(url, "sesame")
         trusted = str(tmp_path / "certificate.pem")
         weir.connect(url, "sesame", context=ssl.create_default_context(cafile=trusted))
-        use_it()
+        check_solve_and_live()
         monkeypatch.setenv("SSL_CERT_FILE", trusted)
         weir.connect(url, "sesame")
-        use_it()
+        check_solve_and_live()
     weir.connect(None)
 
 
-def test_a_server_that_is_not_there_is_said_to_be() -> None:
+def test_connect_fails_if_the_url_is_not_a_weir_server() -> None:
     with pytest.raises(weir.ServerError, match="cannot be reached"):
         weir.connect("http://127.0.0.1:1")
     with http.server.HTTPServer(("127.0.0.1", 0), http.server.SimpleHTTPRequestHandler) as other:
@@ -133,20 +133,20 @@ def test_a_server_that_is_not_there_is_said_to_be() -> None:
         weir.connect("ftp://127.0.0.1")
 
 
-def test_what_stays_away_is_an_error_after_the_patience_with_it(server: weir.Server) -> None:
-    weir.connect(server.url, patience=0.2)
+def test_unreachable_server_raises_after_the_retry_timeout(server: weir.Server) -> None:
+    weir.connect(server.url, retry_timeout=0.2)
     system = weir.live(np.eye(2), [1, 2])
-    server.leave()
+    server.disconnect()
     with pytest.raises(weir.ServerError, match="0.2 s"):
         system.add(0, 1)
     weir.connect(None)
 
 
-def test_connections_that_are_no_longer_used_are_closed_without_a_warning(server: weir.Server) -> None:
+def test_garbage_collected_connections_close_without_a_warning(server: weir.Server) -> None:
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         other = weir.Server(server.url, server.address().key)
-        other.ask("GET", "health")
+        other.request_json("GET", "health")
         cycle: list[object] = [other.connect()]
         cycle.append(cycle)
         del other, cycle

@@ -38,8 +38,8 @@ class Tally:
     accurate: int = 0
 
     def check(self, case: str, result: Result, exact: np.ndarray, singular: bool) -> None:
-        if result.verdict != "converged" or result.is_unique == singular:
-            self.violations.append(f"{case}: {result.verdict}, unique: {result.is_unique}, {result.detail[:200]}")
+        if result.outcome != "converged" or result.is_unique == singular:
+            self.violations.append(f"{case}: {result.outcome}, unique: {result.is_unique}, {result.detail[:200]}")
             return
         size = np.abs(exact).max()
         difference = result.x - exact
@@ -56,7 +56,9 @@ class Tally:
                 self.false_alarms.append(f"{case}: relative error {error / size:.2g}, {result.warning}")
 
     def finish(self) -> None:
-        print(*self.false_alarms, f"{len(self.false_alarms)} of {self.accurate} accurate results have a warning", sep="\n")
+        print(
+            *self.false_alarms, f"{len(self.false_alarms)} of {self.accurate} accurate results have a warning", sep="\n"
+        )
         assert not self.violations, "\n".join(self.violations)
         assert len(self.false_alarms) < 0.01 * self.accurate
 
@@ -82,8 +84,8 @@ def updates(
     b = balanced(b) if singular else b
     yield "all loads", A, b
     edges = sparse.triu(A, 1).tocoo()
-    at = rng.integers(edges.nnz)
-    i, j = edges.row[at], edges.col[at]
+    edge = rng.integers(edges.nnz)
+    i, j = edges.row[edge], edges.col[edge]
     weight = min(abs(A[i, j]), abs(A[j, i])) / 2
     change = sparse.csr_array(([weight, weight, -weight, -weight], ([i, j, i, j], [i, j, j, i])), A.shape)
     # Strengthening an edge keeps an M-matrix regular only if it is scaled symmetrically.
@@ -148,7 +150,9 @@ def test_named_methods_match_the_oracle_down_to_the_rounding_floor() -> None:
     tally.finish()
 
 
-def conservation_errors(A: sparse.csr_array, start: np.ndarray, increment: float, **options: object) -> tuple[float, float]:
+def conservation_errors(
+    A: sparse.csr_array, start: np.ndarray, increment: float, **options: object
+) -> tuple[float, float]:
     """Runs 1,000 implicit steps with a point source. Returns the relative error in the heat gained, for weir and splu."""
     steps, source = 1_000, np.zeros(len(start))
     source[len(start) // 2] = increment * start.mean()
@@ -158,14 +162,14 @@ def conservation_errors(A: sparse.csr_array, start: np.ndarray, increment: float
         for _ in range(steps):
             x, reference = system.x, lu.solve(reference + source)
             system.update(b=x + source)
-    ours, theirs = (abs((final - start).sum() / (steps * source.sum()) - 1) for final in (x, reference))
-    return ours, theirs
+    weir_error, splu_error = (abs((final - start).sum() / (steps * source.sum()) - 1) for final in (x, reference))
+    return weir_error, splu_error
 
 
 def check_conservation(dimensions: int, size: int, step: float, increment: float, **options: object) -> None:
     A = textbook.heat_step(dimensions, step, size)
-    ours, theirs = conservation_errors(A, np.full(A.shape[0], 300.0), increment, **options)
-    assert ours <= max(1e-3, 10 * theirs)
+    weir_error, splu_error = conservation_errors(A, np.full(A.shape[0], 300.0), increment, **options)
+    assert weir_error <= max(1e-3, 10 * splu_error)
 
 
 @pytest.mark.parametrize(
@@ -180,7 +184,9 @@ def test_time_stepping_conserves_small_increments(dimensions: int, size: int, st
 @pytest.mark.parametrize("increment", [1e-3, 1e-5, 1e-7, 1e-10])
 @pytest.mark.parametrize("step", [1e-3, 0.25, 10, 1e4])
 @pytest.mark.parametrize(("dimensions", "size"), [(1, 50), (1, 1_000), (2, 900), (2, 10_000), (3, 2_744)])
-def test_time_stepping_conserves_increments_at_every_size(dimensions: int, size: int, step: float, increment: float) -> None:
+def test_time_stepping_conserves_increments_at_every_size(
+    dimensions: int, size: int, step: float, increment: float
+) -> None:
     check_conservation(dimensions, size, step, increment)
 
 
@@ -192,5 +198,5 @@ def test_time_stepping_conserves_increments_with_every_method(method: str, incre
 
 
 def test_a_factorization_conserves_small_increments_during_a_large_transient() -> None:
-    ours, theirs = conservation_errors(textbook.heat_step(1, 0.25, 50), np.linspace(250, 350, 50), 1e-10)
-    assert ours <= max(1e-3, 10 * theirs)
+    weir_error, splu_error = conservation_errors(textbook.heat_step(1, 0.25, 50), np.linspace(250, 350, 50), 1e-10)
+    assert weir_error <= max(1e-3, 10 * splu_error)

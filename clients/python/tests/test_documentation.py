@@ -11,19 +11,19 @@ import pytest
 import weir
 
 
-def test_types_are_as_they_are_declared() -> None:
+def test_package_passes_mypy() -> None:
     command = [sys.executable, "-m", "mypy", "--no-incremental"]
-    checked = subprocess.run(command, capture_output=True, text=True, cwd=Path(__file__).parents[1])
-    assert checked.returncode == 0, checked.stdout + checked.stderr
+    result = subprocess.run(command, capture_output=True, text=True, cwd=Path(__file__).parents[1])
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 @pytest.mark.parametrize("module", [module.name for module in pkgutil.iter_modules(weir.__path__)])
-def test_examples_do_what_they_say(module: str) -> None:
+def test_doctests_pass(module: str) -> None:
     if module != "__main__":
         assert doctest.testmod(importlib.import_module(f"weir.{module}")).failed == 0
 
 
-def test_whatever_is_public_is_documented() -> None:
+def test_public_api_is_documented() -> None:
     for name in weir.__all__:
         documented = [getattr(weir, name)]
         if isinstance(documented[0], type):

@@ -13,8 +13,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 import weir
-from stepping import asked, wait_until
-from test_restarts import Shared
+from helpers import get_json, wait_until
+from test_restarts import SharedServer
 from weir import aio
 
 NGINX_CONFIGURATION = """
@@ -37,11 +37,13 @@ http {{
 class Nginx:
     """A round-robin load balancer that terminates TLS."""
 
-    def __init__(self, folder: Path, servers: list[Shared]) -> None:
+    def __init__(self, folder: Path, servers: list[SharedServer]) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
             self._port = free.getsockname()[1]
         self._folder, self.url = folder, f"https://localhost:{self._port}"
-        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out certificate.pem"
+        request = (
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out certificate.pem"
+        )
         names = "-subj /CN=localhost -addext subjectAltName=DNS:localhost"
         subprocess.run(f"{request} {names}".split(), cwd=folder, check=True, capture_output=True)
         self.context = ssl.create_default_context(cafile=folder / "certificate.pem")
@@ -52,13 +54,13 @@ class Nginx:
 
     def start(self) -> None:
         self._process = subprocess.Popen(["/usr/sbin/nginx", "-p", self._folder, "-c", "nginx.conf", "-e", "error.log"])
-        wait_until(self._listens)
+        wait_until(self._is_listening)
 
     def stop(self) -> None:
         self._process.kill()
         self._process.wait()
 
-    def _listens(self) -> bool:
+    def _is_listening(self) -> bool:
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", self._port)) == 0
 
@@ -68,29 +70,29 @@ class Cluster:
 
     def __init__(self, redis: str, folder: Path, cleanup: ExitStack) -> None:
         self._redis, self._users = redis, {}
-        self.servers: dict[str, Shared] = {}
+        self.servers: dict[str, SharedServer] = {}
         for user in ("first", "second"):
             self._command(f"ACL SETUSER {user} on >secret ~* &* +@all")
-            server = Shared(redis.replace("//", f"//{user}:secret@"), "--lease", "300ms", "--durability", "sync")
-            cleanup.callback(server.end)
+            server = SharedServer(redis.replace("//", f"//{user}:secret@"), "--lease", "300ms", "--durability", "sync")
+            cleanup.callback(server.stop)
             self.servers[server.url], self._users[server.url] = server, user
-        wait_until(lambda: all(len(asked(url, "swarm")["nodes"]) == 2 for url in self.servers))
+        wait_until(lambda: all(len(get_json(url, "swarm")["nodes"]) == 2 for url in self.servers))
         self.nginx = Nginx(folder, list(self.servers.values()))
         cleanup.callback(self.nginx.stop)
         cleanup.callback(weir.connect, None)
 
-    def connect(self, patience: float = 30) -> weir.Server:
-        return weir.connect(self.nginx.url, context=self.nginx.context, patience=patience)
+    def connect(self, retry_timeout: float = 30) -> weir.Server:
+        return weir.connect(self.nginx.url, context=self.nginx.context, retry_timeout=retry_timeout)
 
     def owner(self, system: weir.Live) -> str:
-        return str(system.server.ask("GET", f"sessions/{system.session_id}")["owner"])
+        return str(system.server.request_json("GET", f"sessions/{system.session_id}")["owner"])
 
     def depose(self, owner: str, session: str) -> str:
         """Cuts a server off from Redis, and returns the other one once that has taken the session over."""
         self._command(f"ACL SETUSER {self._users[owner]} off")
         self._command(f"CLIENT KILL USER {self._users[owner]}")
         (other,) = self.servers.keys() - {owner}
-        wait_until(lambda: asked(other, f"sessions/{session}").get("owner") == other)
+        wait_until(lambda: get_json(other, f"sessions/{session}").get("owner") == other)
         return other
 
     def _command(self, command: str) -> None:
@@ -107,12 +109,12 @@ def cluster(redis: str, tmp_path: Path) -> Iterator[Cluster]:
 def crash(tmp_path: Path) -> Iterator[Callable[[], None]]:
     """Kills and restarts a server before it has persisted its latest updates. nginx hides the restart from the client."""
     store = tmp_path / "store"
-    with Shared(store, "--durability-interval", "1s") as server:
+    with SharedServer(store, "--durability-interval", "1s") as server:
         nginx = Nginx(tmp_path, [server])
         weir.connect(nginx.url, context=nginx.context)
 
         def restart() -> None:
-            server.end()
+            server.stop()
             server.start()
 
         yield restart
@@ -120,7 +122,7 @@ def crash(tmp_path: Path) -> Iterator[Callable[[], None]]:
 
 
 def await_durable(system: weir.Live) -> None:
-    wait_until(lambda: system.server.ask("GET", f"sessions/{system.session_id}")["durability"] == "durable")
+    wait_until(lambda: system.server.request_json("GET", f"sessions/{system.session_id}")["durability"] == "durable")
 
 
 def test_add_does_not_overtake_a_lost_set(crash: Callable[[], None]) -> None:
@@ -191,15 +193,15 @@ def test_reads_skip_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> Non
         assert system.entries(0).values == pytest.approx([7])
 
 
-def test_states_leave_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> None:
+def test_states_disconnect_from_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> None:
     url = next(iter(cluster.servers))
-    weir.connect(url, patience=0.1)
+    weir.connect(url, retry_timeout=0.1)
     with weir.live(np.eye(2), [1, 1]) as system:
-        follower = system.follow()
-        states = follower.states()
+        subscription = system.follow()
+        states = subscription.states()
         next(states)
         cluster.depose(url, system.session_id)
-        timeout = threading.Timer(20, follower.stop)
+        timeout = threading.Timer(20, subscription.stop)
         timeout.start()
         try:
             with pytest.raises(weir.ServerError) as raised:
@@ -210,15 +212,15 @@ def test_states_leave_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> N
 
 
 def test_client_stays_with_its_https_url_while_the_load_balancer_is_down(cluster: Cluster) -> None:
-    server = cluster.connect(patience=0.3)
+    server = cluster.connect(retry_timeout=0.3)
     with weir.live(np.eye(2), [1, 1]) as system:
         cluster.nginx.stop()
         with pytest.raises(weir.ServerError) as raised:
             system.add(0, 1)
         assert (raised.value.reason, server.url) == ("unreachable", cluster.nginx.url)
         cluster.nginx.start()
-        server._patience = 30
-        cluster.servers[cluster.owner(system)].end(signal.SIGKILL)
+        server._retry_timeout = 30
+        cluster.servers[cluster.owner(system)].stop(signal.SIGKILL)
         assert system.x == pytest.approx([2, 1])
         assert server.url == cluster.nginx.url
 

@@ -32,7 +32,8 @@ def test_the_package_has_no_import_cycle() -> None:
 
 
 @pytest.mark.parametrize(
-    "source", ["if TYPE_CHECKING:\n from weir.a import A", "def f():\n from weir import a", "from . import a", "import weir.a"]
+    "source",
+    ["if TYPE_CHECKING:\n from weir.a import A", "def f():\n from weir import a", "from . import a", "import weir.a"],
 )
 def test_a_cycle_is_detected(source: str) -> None:
     with pytest.raises(CycleError):

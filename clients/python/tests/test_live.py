@@ -7,28 +7,28 @@ from xml.etree import ElementTree
 import numpy as np
 import pytest
 import weir
+from helpers import AcceptedEntries, ChangingGrid, get_json, wait_until
 from scipy import sparse
 from scipy.io import mmread
-from stepping import Counting, Stepping, asked, wait_until
 from sweep import sample_or_full
 
 A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
 
 
-def test_in_500_steps_what_differs_is_sent_and_every_x_solves_its_step(server: weir.Server) -> None:
-    steps, differing = Stepping(seed=1), 0
+def test_update_sends_only_changed_entries_and_solves_every_step(server: weir.Server) -> None:
+    steps, total_changed = ChangingGrid(seed=1), 0
     with weir.live(sparse.csr_array(steps.A), steps.b) as system:
-        accepted = Counting(server.url)
+        accepted = AcceptedEntries(server.url)
         for number in range(500):
-            differs = steps.step()
+            changed = steps.step()
             kind = [sparse.csr_array, sparse.csc_matrix, np.asarray, sparse.coo_array][number // 125]
-            assert system.update(kind(steps.A), steps.b) == differs
-            differing += differs
+            assert system.update(kind(steps.A), steps.b) == changed
+            total_changed += changed
             steps.assert_solved_by(system.x)
-        assert accepted.total() == differing
+        assert accepted.total() == total_changed
 
 
-def test_entries_are_added_and_set_by_number_array_and_pair() -> None:
+def test_add_and_set_support_numpy_indexing() -> None:
     A_, b_ = A.copy(), b.copy()
     with weir.live(A, b) as system:
 
@@ -87,14 +87,14 @@ def test_entries_are_added_and_set_by_number_array_and_pair() -> None:
         check()
 
 
-def test_what_cannot_be_meant_fails_before_anything_is_sent(server: weir.Server) -> None:
+def test_invalid_update_fails_before_anything_is_sent(server: weir.Server) -> None:
     with weir.live(A, b) as system:
-        for wrong in (3, -4, [0, 3], (0, 3), (3, 0), (0, 1, 2)):
+        for invalid in (3, -4, [0, 3], (0, 3), (3, 0), (0, 1, 2)):
             with pytest.raises(IndexError):
-                system.add(wrong, 1)
-        for wrong in (0.5, "bus7"):
-            with pytest.raises(TypeError, match=f"whole number.*{wrong}"):
-                system.set(wrong, 1)
+                system.add(invalid, 1)
+        for invalid in (0.5, "bus7"):
+            with pytest.raises(TypeError, match=f"whole number.*{invalid}"):
+                system.set(invalid, 1)
         with pytest.raises(IndexError, match="mask"):
             system.set([True, False], 1)
         for index, value in [(0, np.nan), (0, 1j), ([0, 1], [1, 2, 3]), ((0, 0), np.inf), (0, "a")]:
@@ -104,15 +104,15 @@ def test_what_cannot_be_meant_fails_before_anything_is_sent(server: weir.Server)
             system.update(np.eye(2))
         with pytest.raises(weir.InvalidSystem):
             system.update(2 * A, [1, 2, np.nan])
-        for wrong in (A * [np.nan, 1, 1], np.full((3, 3), np.inf)):
+        for invalid in (A * [np.nan, 1, 1], np.full((3, 3), np.inf)):
             with pytest.raises(weir.InvalidSystem, match=r"A\[0, 0\]"):
-                system.update(wrong, 2 * b)
-        (session,) = asked(server.url, "status")["sessions"]
+                system.update(invalid, 2 * b)
+        (session,) = get_json(server.url, "status")["sessions"]
         assert session["system_version"] == 0
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
 
 
-def test_what_the_server_refuses_does_not_count_here_either() -> None:
+def test_rejected_update_is_rolled_back_in_the_local_copy() -> None:
     with weir.live(A, b) as system:
         with pytest.raises(weir.InvalidSystem):
             system.set(0, 1e31)
@@ -122,20 +122,20 @@ def test_what_the_server_refuses_does_not_count_here_either() -> None:
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
 
 
-def test_what_is_too_much_for_one_update_is_sent_in_parts(server: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weir._updates.EDITS_MAX", 4)
-    steps = Stepping(seed=4, side=5)
+def test_oversized_update_is_split(server: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weir._updates.MAX_EDITS", 4)
+    steps = ChangingGrid(seed=4, side=5)
     with weir.live(steps.A, steps.b) as system:
-        differing = sum(steps.step() for _ in range(9))
-        assert 8 < system.update(steps.A, steps.b) <= differing
+        total_changed = sum(steps.step() for _ in range(9))
+        assert 8 < system.update(steps.A, steps.b) <= total_changed
         steps.assert_solved_by(system.x)
         system.add(range(10), np.arange(10.0))
         steps.b[:10] += range(10)
         steps.assert_solved_by(system.x)
-        assert asked(server.url, "status")["sessions"][0]["system_version"] > 3 + 2
+        assert get_json(server.url, "status")["sessions"][0]["system_version"] > 3 + 2
 
 
-def test_x_is_read_only_and_the_same_until_the_next_change() -> None:
+def test_x_is_read_only_and_cached_until_the_next_update() -> None:
     with weir.live(A, b) as system:
         x = system.x
         assert system.x is x and not x.flags.writeable
@@ -150,22 +150,22 @@ def test_x_is_read_only_and_the_same_until_the_next_change() -> None:
     assert system.x is last
 
 
-def test_a_change_that_leaves_no_solution_is_an_error_until_the_next_mends_it() -> None:
+def test_unsolvable_system_raises_until_an_update_fixes_it() -> None:
     with weir.live([[1, 1], [1, 1]], [1, 1]) as system:
         with pytest.warns(weir.WeirWarning, match="one of many solutions"):
             np.testing.assert_allclose(system.x.sum(), 1)
         (part,) = system.undetermined
         assert part.unknowns == (0, 1)
         system.add(0, 1)
-        with pytest.raises(weir.SolveError, match="no x solves") as refusal:
+        with pytest.raises(weir.SolveError, match="no x solves") as raised:
             system.x  # noqa: B018
-        assert refusal.value.x.shape == (2,) and refusal.value.reason == "singular" and refusal.value.hint
+        assert raised.value.x.shape == (2,) and raised.value.reason == "singular" and raised.value.hint
         system.add((0, 0), 1)
         np.testing.assert_allclose(system.x, [1, 0], atol=1e-12)
         assert system.undetermined == ()
 
 
-def test_states_tell_of_each_change_and_end_with_the_system() -> None:
+def test_states_report_each_update_and_end_on_close() -> None:
     with weir.live(A, b) as system:
         states = system.states()
         assert next(state for state in states if state.converged).iteration > 0
@@ -176,8 +176,8 @@ def test_states_tell_of_each_change_and_end_with_the_system() -> None:
     assert all(isinstance(state, weir.State) for state in states)
 
 
-def test_entries_and_checks_are_of_the_system_as_it_is() -> None:
-    steps = Stepping(seed=3)
+def test_entries_and_verify_reflect_the_latest_update() -> None:
+    steps = ChangingGrid(seed=3)
     with weir.live(steps.A, steps.b) as system:
         steps.step()
         system.update(steps.A, steps.b)
@@ -198,7 +198,7 @@ def test_a_notebook_shows_size_method_and_residual() -> None:
             system.x  # noqa: B018
         page = ElementTree.fromstring(system._repr_html_())
         texts = " ".join(page.itertext())
-        (session,) = (s for s in asked(system.server.url, "status")["sessions"] if s["system_version"] == 5)
+        (session,) = (s for s in get_json(system.server.url, "status")["sessions"] if s["system_version"] == 5)
         assert "3 unknowns, 6 entries, 5 changes" in texts and "solved" in texts and session["method"] in texts
         points = page.find(".//polyline").get("points").split()
         assert repr(system) == "<weir.Live of 3 unknowns, 5 changes>"
@@ -206,7 +206,7 @@ def test_a_notebook_shows_size_method_and_residual() -> None:
     assert "5 changes, closed" in system._repr_html_()
 
 
-def test_threads_may_change_one_system_together() -> None:
+def test_threads_can_update_one_system_concurrently() -> None:
     with weir.live(np.eye(50) * 2, np.zeros(50)) as system:
 
         def work(thread: int) -> None:
@@ -224,39 +224,39 @@ def test_threads_may_change_one_system_together() -> None:
         np.testing.assert_allclose(system.x[49], 100)
 
 
-def test_a_system_of_others_takes_changes_and_tells_what_they_do(server: weir.Server) -> None:
-    with weir.live(A, b) as theirs:
-        ours = server.attach(theirs.session_id)
-        assert len(ours) == 3 and ours.x.tolist() == theirs.x.tolist()
-        ours.add(0, 0.5)
-        ours.set((0, 1), -1.0)
-        now = A + [[0, -2, 0], [0, 0, 0], [0, 0, 0]]
-        np.testing.assert_allclose(ours.x, np.linalg.solve(now, b + [0.5, 0, 0]), atol=1e-7)
-        theirs.add(2, 1)
-        np.testing.assert_allclose(ours.x, np.linalg.solve(now, b + [0.5, 0, 1]), atol=1e-7)
-        assert ours.error_bound < 1e-6 and ours.verify() and len(ours.entries([0])) == 1
+def test_attached_system_sends_updates_and_reads_the_current_solution(server: weir.Server) -> None:
+    with weir.live(A, b) as creator:
+        attached = server.attach(creator.session_id)
+        assert len(attached) == 3 and attached.x.tolist() == creator.x.tolist()
+        attached.add(0, 0.5)
+        attached.set((0, 1), -1.0)
+        updated = A + [[0, -2, 0], [0, 0, 0], [0, 0, 0]]
+        np.testing.assert_allclose(attached.x, np.linalg.solve(updated, b + [0.5, 0, 0]), atol=1e-7)
+        creator.add(2, 1)
+        np.testing.assert_allclose(attached.x, np.linalg.solve(updated, b + [0.5, 0, 1]), atol=1e-7)
+        assert attached.error_bound < 1e-6 and attached.verify() and len(attached.entries([0])) == 1
         with pytest.raises(weir.WeirError, match="set the entry"):
-            ours.add((0, 1), 1)
+            attached.add((0, 1), 1)
         with pytest.raises(weir.WeirError, match="weir.live"):
-            ours.update(A, b)
+            attached.update(A, b)
         with pytest.raises(IndexError):
-            ours.add(3, 1)
-        ours.close()
-        theirs.add(2, 1)
-        np.testing.assert_allclose(theirs.x, np.linalg.solve(now, b + [0.5, 0, 2]), atol=1e-7)
-        name = theirs.session_id
-        ours = server.attach(name)
-    wait_until(lambda: asked(server.url, "status")["sessions"] == [])
+            attached.add(3, 1)
+        attached.close()
+        creator.add(2, 1)
+        np.testing.assert_allclose(creator.x, np.linalg.solve(updated, b + [0.5, 0, 2]), atol=1e-7)
+        closed_id = creator.session_id
+        attached = server.attach(closed_id)
+    wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
     with pytest.raises(weir.ServerError, match="gone"):
-        ours.add(0, 1)
+        attached.add(0, 1)
     weir.solve(A, b)
-    (solved,) = asked(server.url, "status")["sessions"]
-    for no_live_one in (name, "nonsense", solved["session_id"]):
+    (solved,) = get_json(server.url, "status")["sessions"]
+    for session_id in (closed_id, "nonsense", solved["session_id"]):
         with pytest.raises(weir.InvalidOption, match="no live session"):
-            server.attach(no_live_one)
+            server.attach(session_id)
 
 
-def test_a_bus_that_loses_its_last_line_has_none_and_gets_it_back() -> None:
+def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x() -> None:
     folder = Path(__file__).parents[3] / "scenarios" / "systems"
     grid, load = sparse.csr_array(mmread(folder / "ieee118.mtx")), mmread(folder / "ieee118_b.mtx").ravel()
     rng = np.random.default_rng(1)
@@ -265,24 +265,24 @@ def test_a_bus_that_loses_its_last_line_has_none_and_gets_it_back() -> None:
     with weir.live(grid, load) as system:
         before = system.x
         for bus in rng.choice(buses, sample_or_full(60, 400)):
-            others = rng.permutation(np.setdiff1d(grid[[bus]].indices, [bus]))
-            lines = -grid[[bus]].toarray()[0, others]
+            neighbors = rng.permutation(np.setdiff1d(grid[[bus]].indices, [bus]))
+            lines = -grid[[bus]].toarray()[0, neighbors]
 
-            def switch(others: np.ndarray, lines: np.ndarray, bus: int = bus) -> None:
-                here = np.full(len(others), bus)
-                ends = [*here, *others, *here, *others], [*others, *here, *here, *others]
+            def switch(neighbors: np.ndarray, lines: np.ndarray, bus: int = bus) -> None:
+                here = np.full(len(neighbors), bus)
+                ends = [*here, *neighbors, *here, *neighbors], [*neighbors, *here, *here, *neighbors]
                 system.add(ends, [*-lines, *-lines, *lines, *lines])
 
             # One by one, all at once, or between.
-            for part in np.array_split(np.arange(len(others)), rng.integers(1, len(others) + 1)):
-                switch(others[part], -lines[part])
+            for part in np.array_split(np.arange(len(neighbors)), rng.integers(1, len(neighbors) + 1)):
+                switch(neighbors[part], -lines[part])
             with pytest.raises(weir.SolveError, match=rf"x\[{bus}\]"):
                 system.x  # noqa: B018
-            switch(others, lines)
+            switch(neighbors, lines)
             np.testing.assert_allclose(system.x, before, atol=1e-6)
 
 
-def test_only_what_was_added_to_an_entry_rounds_it() -> None:
+def test_rounding_threshold_depends_only_on_additions_to_the_same_entry() -> None:
     with weir.live(np.diag([1e20, 1.0, 1e-9]), [1e20, 1.0, 1e-9]) as system:
         # A penalty in the same row, and one in the same entry that was taken back by its value.
         system.add((0, 1), 1e-3)
@@ -293,42 +293,42 @@ def test_only_what_was_added_to_an_entry_rounds_it() -> None:
         np.testing.assert_allclose(system.x, [1, 1000, 0.5], rtol=1e-6)
 
 
-def test_what_others_have_changed_is_never_overwritten_or_missed_without_a_word(server: weir.Server) -> None:
-    with weir.live(A, b) as ours:
-        theirs = server.attach(ours.session_id)
-        ours.update(A, 2 * b)
-        theirs.set((0, 0), 10.0)
+def test_updates_by_other_clients_are_never_silently_overwritten_or_missed(server: weir.Server) -> None:
+    with weir.live(A, b) as creator:
+        attached = server.attach(creator.session_id)
+        creator.update(A, 2 * b)
+        attached.set((0, 0), 10.0)
         with pytest.raises(weir.UpdateConflict, match=r"system.set\("):
-            ours.add((0, 0), 1.0)
-        ours.add((1, 1), 1.0)
-        ours.add(0, 1.0)
-        ours.set((2, 2), 5.0)
-        now = np.array([[10.0, 1.0, 0.0], [1.0, 4.0, 0.0], [0.0, 1.0, 5.0]])
-        for system in (ours, theirs):
-            np.testing.assert_allclose(system.x, np.linalg.solve(now, 2 * b + [1, 0, 0]), atol=1e-7)
+            creator.add((0, 0), 1.0)
+        creator.add((1, 1), 1.0)
+        creator.add(0, 1.0)
+        creator.set((2, 2), 5.0)
+        updated = np.array([[10.0, 1.0, 0.0], [1.0, 4.0, 0.0], [0.0, 1.0, 5.0]])
+        for system in (creator, attached):
+            np.testing.assert_allclose(system.x, np.linalg.solve(updated, 2 * b + [1, 0, 0]), atol=1e-7)
         with pytest.raises(weir.UpdateConflict, match="weir.live"):
-            ours.update(A, b)
-        assert ours.x is ours.x
+            creator.update(A, b)
+        assert creator.x is creator.x
         # What is gone cannot be opened again as it was.
-        server.request("DELETE", f"sessions/{ours.session_id}").read()
+        server.request("DELETE", f"sessions/{creator.session_id}").read()
         with pytest.raises(weir.UpdateConflict):
-            ours.add(0, 1.0)
+            creator.add(0, 1.0)
 
 
-@pytest.mark.parametrize("differs", [0, 1])
-def test_an_update_finds_out_that_others_were_there_before(server: weir.Server, differs: int) -> None:
-    with weir.live(A, b) as ours:
-        ours.add(1, 1.0)
-        ours.add(1, -1.0)
-        assert ours.update(A, b) == 0
-        server.attach(ours.session_id).set(0, 50.0)
+@pytest.mark.parametrize("changed", [0, 1])
+def test_update_detects_an_earlier_update_by_another_client(server: weir.Server, changed: int) -> None:
+    with weir.live(A, b) as creator:
+        creator.add(1, 1.0)
+        creator.add(1, -1.0)
+        assert creator.update(A, b) == 0
+        server.attach(creator.session_id).set(0, 50.0)
         with pytest.raises(weir.UpdateConflict):
-            ours.update(A, b + [0, 0, differs])
+            creator.update(A, b + [0, 0, changed])
 
 
-def test_states_of_a_system_of_others_end_when_it_is_closed(server: weir.Server) -> None:
-    theirs = weir.live(A, b)
-    states = server.attach(theirs.session_id).states()
+def test_states_of_an_attached_system_end_when_its_creator_closes_it(server: weir.Server) -> None:
+    creator = weir.live(A, b)
+    states = server.attach(creator.session_id).states()
     assert next(states).residual_norm >= 0
-    theirs.close()
+    creator.close()
     assert all(isinstance(state, weir.State) for state in states)

@@ -54,7 +54,9 @@ def test_a_leaky_chain_settles_at_the_default_tolerance_and_becomes_idle() -> No
         result = interfaces.read(system)
         assert result.rounding_limited and result.x[0] == pytest.approx(5499999533.378, abs=1e-3)
         # Each verification runs a quantum, in which a session that is not idle would do more work.
-        statuses = [system.verify() and json.loads(interfaces.request(f"sessions/{system.session_id}")) for _ in range(20)]
+        statuses = [
+            system.verify() and json.loads(interfaces.request(f"sessions/{system.session_id}")) for _ in range(20)
+        ]
     assert statuses[-1]["settled"] and statuses[-1]["flops"] == statuses[-2]["flops"]
 
 
@@ -63,7 +65,7 @@ def test_a_leaky_chain_settles_at_the_default_tolerance_and_becomes_idle() -> No
 def test_an_unreachable_tolerance_gives_the_best_attainable_accuracy(solve: Any, method: str) -> None:
     A, b = textbook.heat_step(2, 1.0, 400), np.random.default_rng(0).random(400)
     result = solve(A, b, tolerance=1e-30, method=method)
-    assert (result.verdict, result.rounding_limited, result.warning) == ("converged", True, None)
+    assert (result.outcome, result.rounding_limited, result.warning) == ("converged", True, None)
     np.testing.assert_allclose(result.x, linalg.spsolve(A.tocsc(), b), rtol=1e-13)
 
 
@@ -80,8 +82,12 @@ def test_threads_share_a_factorization() -> None:
     assert found == list(range(1, 201))
 
 
-@pytest.mark.parametrize(("n", "options", "gained"), [(50, {}, 5e-3), (500, {}, 5e-3), (500, {"update_tolerance": 0}, 0)])
-def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(n: int, options: Any, gained: float) -> None:
+@pytest.mark.parametrize(
+    ("n", "options", "gained"), [(50, {}, 5e-3), (500, {}, 5e-3), (500, {"update_tolerance": 0}, 0)]
+)
+def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(
+    n: int, options: Any, gained: float
+) -> None:
     A, x, source = textbook.heat_step(1, 0.1, n), np.full(n, 300.0), 1e-5 * np.eye(n)[25]
     with weir.live(A, x, **options) as system:
         x = start = system.x
@@ -146,7 +152,7 @@ def test_drop_ins_warn_and_iterate_if_the_factorization_does_not_fit(
 @every_interface
 def test_a_closed_valve_is_nearly_singular_through_every_interface(solve: Any) -> None:
     result = solve(*case("closed-valve"))
-    assert (result.verdict, result.is_unique) == ("converged", True) and "nearly singular" in result.warning
+    assert (result.outcome, result.is_unique) == ("converged", True) and "nearly singular" in result.warning
     assert result.x[4] == pytest.approx(49.74171425266, abs=1e-10)
 
 
@@ -154,7 +160,7 @@ def test_a_closed_valve_is_nearly_singular_through_every_interface(solve: Any) -
 def test_a_matrix_that_is_a_few_ulps_from_singular_is_solved_with_a_warning(solve: Any) -> None:
     gap = 2.0**-46
     result = solve(sparse.csr_array([[1, 1], [1, 1 + gap]]), np.array([1.0, 2.0]))
-    assert result.verdict == "converged" and "nearly singular" in result.warning
+    assert result.outcome == "converged" and "nearly singular" in result.warning
     np.testing.assert_allclose(result.x, [1 - 1 / gap, 1 / gap], rtol=1e-14)
 
 
@@ -162,33 +168,37 @@ def test_a_matrix_that_is_a_few_ulps_from_singular_is_solved_with_a_warning(solv
 def test_a_large_null_space_is_not_mistaken_for_an_inconsistency(solve: Any) -> None:
     A, b = case("hubs")
     result = solve(A, b)
-    if result.verdict == "converged":
+    if result.outcome == "converged":
         np.testing.assert_allclose(A @ result.x, b, atol=1e-8)
     else:
-        assert result.verdict == "singular" and "could not determine" in result.detail
+        assert result.outcome == "singular" and "could not determine" in result.detail
 
 
 @pytest.mark.parametrize(("n", "down", "up"), [(18, 10.0, 1.0), (100, 2.0, 1.0), (100, 1.0, 2.0), (625, 10.0, 9.0)])
 @pytest.mark.parametrize("batch", [1, 2])
-@pytest.mark.parametrize("solve", [interfaces.by_python, interfaces.by_factorized])
-def test_a_queue_with_drift_is_inconsistent_only_if_it_is(solve: Any, n: int, down: float, up: float, batch: int) -> None:
+@pytest.mark.parametrize("solve", [interfaces.via_python, interfaces.via_factorized])
+def test_a_queue_with_drift_is_inconsistent_only_if_it_is(
+    solve: Any, n: int, down: float, up: float, batch: int
+) -> None:
     rates = sparse.diags_array([down, up], offsets=[-1, 1], shape=(n, n))
     if batch > 1:
         rates = sparse.diags_array([down, 20 * up], offsets=[-1, batch], shape=(n, n))
     Q = sparse.csr_array(rates - sparse.diags_array(rates.sum(axis=1)))
     b = Q @ (np.arange(n) % 7 - 3.0)
     result = solve(Q, b)
-    assert (result.verdict, result.is_unique) == ("converged", False)
+    assert (result.outcome, result.is_unique) == ("converged", False)
     np.testing.assert_allclose(Q @ result.x, b, atol=1e-5)
     assert "no x solves" in solve(Q, b + 1).detail
 
 
 @pytest.mark.parametrize("gap", [1e-7, 1e-11])
 @pytest.mark.parametrize("method", ["hybrid", "cg"])
-@pytest.mark.parametrize("solve", [interfaces.by_python, interfaces.by_update])
+@pytest.mark.parametrize("solve", [interfaces.via_python, interfaces.via_update])
 def test_the_error_bound_covers_a_weak_mode_that_b_does_not_excite(solve: Any, method: str, gap: float) -> None:
     smallest_eigenvalue = 8 * np.sin(np.pi / 62) ** 2
-    A = sparse.csr_array(textbook.laplacian(2, "dirichlet", 900) - smallest_eigenvalue * (1 - gap) * sparse.eye_array(900))
+    A = sparse.csr_array(
+        textbook.laplacian(2, "dirichlet", 900) - smallest_eigenvalue * (1 - gap) * sparse.eye_array(900)
+    )
     b = A @ np.random.default_rng(0).uniform(1, 2, 900)
     result = solve(A, b, method=method)
     assert np.abs(result.x - textbook.Oracle(A).solve(b)).max() <= 10 * result.bound
@@ -200,24 +210,24 @@ def test_low_rank_systems_are_called_inconsistent_only_if_they_are() -> None:
         n, rank = rng.integers(5, 160), rng.integers(1, 5)
         left, right = (rng.integers(-2, 3, (n, rank)) * (rng.random((n, rank)) < rng.random()) for _ in range(2))
         A = sparse.csr_array(left @ (left if rng.random() < 0.5 else right).T, dtype=float)
-        consistent, inconsistent = (interfaces.by_python(A, b) for b in (A @ rng.integers(-3, 4, n), rng.random(n)))
+        consistent, inconsistent = (interfaces.via_python(A, b) for b in (A @ rng.integers(-3, 4, n), rng.random(n)))
         # A null space of up to 64 dimensions is always analyzed.
         is_undecided = [n > 64 and "could not determine" in result.detail for result in (consistent, inconsistent)]
-        assert consistent.verdict == "converged" or is_undecided[0]
+        assert consistent.outcome == "converged" or is_undecided[0]
         assert "no x solves" in inconsistent.detail or is_undecided[1]
 
 
 @every_interface
 def test_hybrid_factorizes_when_a_weak_link_stalls_cg(solve: Any) -> None:
     result = solve(*case("weak-link"))
-    assert (result.verdict, result.warning) == ("converged", None)
+    assert (result.outcome, result.warning) == ("converged", None)
     np.testing.assert_allclose(result.x[[0, 219]], [56.520167, 1.10000075e8], rtol=1e-8)
 
 
 @every_interface
 def test_a_tiny_pivot_is_no_reason_for_a_warning(solve: Any) -> None:
     result = solve(*case("tiny-corner"))
-    assert (result.verdict, result.warning) == ("converged", None)
+    assert (result.outcome, result.warning) == ("converged", None)
     np.testing.assert_allclose(result.x, [1, 2], rtol=1e-15)
 
 
@@ -226,7 +236,7 @@ def test_lagrange_multipliers_beside_a_stiff_material_are_refined_to_full_accura
     A = sparse.block_array([[K, constraints.T], [constraints, None]], format="csr")
     # Small integers keep A @ expected exact.
     expected = np.random.default_rng(0).integers(1, 9, 156).astype(float)
-    result = interfaces.by_python(A, A @ expected)
+    result = interfaces.via_python(A, A @ expected)
     assert np.abs(result.x - expected).max() <= result.bound < 1e-9
 
 
@@ -237,7 +247,7 @@ def test_a_decay_chain_is_accurate_in_every_entry_without_a_warning(solve: Any) 
     for i in range(1, len(b)):
         expected.append(-Fraction(A[i, i - 1]) * expected[-1] / Fraction(A[i, i]))
     result = solve(A, b)
-    assert (result.verdict, result.warning) == ("converged", None)
+    assert (result.outcome, result.warning) == ("converged", None)
     np.testing.assert_allclose(result.x, np.array(expected, float), rtol=1e-13)
 
 
@@ -249,8 +259,8 @@ def test_the_diagnosis_does_not_depend_on_row_scaling_or_row_order(seed: int) ->
         A = rng.standard_normal((n, n)) * (rng.random((n, n)) < 0.2) + np.diag(3 + rng.random(n))
         b, scales, order = rng.standard_normal(n), 2.0 ** rng.integers(-45, 46, n), rng.permutation(n)
         expected = np.linalg.solve(A, b)
-        result = interfaces.by_python((scales[:, None] * A)[order], (scales * b)[order])
-        assert (result.verdict, result.warning) == ("converged", None)
+        result = interfaces.via_python((scales[:, None] * A)[order], (scales * b)[order])
+        assert (result.outcome, result.warning) == ("converged", None)
         assert np.abs(result.x - expected).max() <= 1e-12 * np.abs(expected).max()
         assert result.bound <= 1e-12 * np.abs(expected).max()
 

@@ -16,106 +16,108 @@ TYPES = ["?", "i1", "u2", "i4", "i8", "f4", "f8", ">f4", ">f8", ">i4", "g"]
 
 
 @dataclass
-class Drawn:
+class RandomSystem:
     """A system, in numbers and as it is given to a solver."""
 
-    numbers: np.ndarray
+    dense: np.ndarray
     rhs: np.ndarray
     A: Any
     b: Any
 
 
-def draw(rng: np.random.Generator) -> Drawn:
+def random_system(rng: np.random.Generator) -> RandomSystem:
     """Small whole numbers, so that every type holds them and rank is certain."""
     n = int(rng.integers(1, 9))
-    numbers = rng.integers(0, 4, (n, n)) * (rng.random((n, n)) < 0.4)
+    dense = rng.integers(0, 4, (n, n)) * (rng.random((n, n)) < 0.4)
     if rng.random() < 0.7:
-        numbers += np.diag(rng.integers(1, 9, n))
+        dense += np.diag(rng.integers(1, 9, n))
     if rng.random() < 0.1:
-        numbers[rng.integers(n)] = numbers[rng.integers(n)]
-    numbers = numbers.astype(rng.choice(TYPES))
+        dense[rng.integers(n)] = dense[rng.integers(n)]
+    dense = dense.astype(rng.choice(TYPES))
     columns = int(rng.choice([0, 1, 3], p=[0.6, 0.2, 0.2]))
     rhs = rng.integers(-9, 9, (n, columns) if columns else n)
     if rng.random() < 0.5:
         # Also of a singular system this has a solution.
-        rhs = numbers.astype(int) @ rhs
+        rhs = dense.astype(int) @ rhs
     rhs = rhs.astype(rng.choice(["i4", "f4", "f8", ">f8"]))
-    return Drawn(numbers.astype(float), rhs.astype(float), given(rng, numbers), given_rhs(rng, rhs))
+    return RandomSystem(
+        dense.astype(float), rhs.astype(float), random_matrix_form(rng, dense), random_rhs_form(rng, rhs)
+    )
 
 
-def given(rng: np.random.Generator, numbers: np.ndarray) -> Any:
+def random_matrix_form(rng: np.random.Generator, dense: np.ndarray) -> Any:
     """The matrix in one of the forms that people have."""
     kind = rng.choice(["dense", "list", "array", "matrix", "shuffled"], p=[0.1, 0.1, 0.3, 0.2, 0.3])
     if kind == "dense":
-        return numbers
+        return dense
     if kind == "list":
-        return numbers.tolist()
+        return dense.tolist()
     # SciPy's own classes hold no other byte order.
-    numbers = numbers.astype(numbers.dtype.newbyteorder("="))
-    if kind == "shuffled" and numbers.dtype.kind != "b":
+    dense = dense.astype(dense.dtype.newbyteorder("="))
+    if kind == "shuffled" and dense.dtype.kind != "b":
         # Unsorted, and some entries in two parts.
-        rows, cols = np.nonzero(numbers)
-        values, again = numbers[rows, cols], rng.random(len(rows)) < 0.3
-        order = rng.permutation(len(rows) + again.sum())
-        parts = np.concatenate([values - again, np.ones(again.sum(), values.dtype)])[order].astype(numbers.dtype)
-        rows, cols = np.concatenate([rows, rows[again]])[order], np.concatenate([cols, cols[again]])[order]
+        rows, cols = np.nonzero(dense)
+        values, is_split = dense[rows, cols], rng.random(len(rows)) < 0.3
+        order = rng.permutation(len(rows) + is_split.sum())
+        parts = np.concatenate([values - is_split, np.ones(is_split.sum(), values.dtype)])[order].astype(dense.dtype)
+        rows, cols = np.concatenate([rows, rows[is_split]])[order], np.concatenate([cols, cols[is_split]])[order]
         by_rows = np.argsort(rows, kind="stable")
-        pointers = np.concatenate([[0], np.cumsum(np.bincount(rows, minlength=len(numbers)))])
-        return sparse.csr_array((parts[by_rows], cols[by_rows], pointers), shape=numbers.shape)
+        pointers = np.concatenate([[0], np.cumsum(np.bincount(rows, minlength=len(dense)))])
+        return sparse.csr_array((parts[by_rows], cols[by_rows], pointers), shape=dense.shape)
     coordinates = sparse.coo_matrix if kind == "matrix" else sparse.coo_array
-    return coordinates(numbers).asformat(rng.choice(FORMATS))
+    return coordinates(dense).asformat(rng.choice(FORMATS))
 
 
-def given_rhs(rng: np.random.Generator, rhs: np.ndarray) -> Any:
+def random_rhs_form(rng: np.random.Generator, rhs: np.ndarray) -> Any:
     if rhs.ndim == 2 and rng.random() < 0.3:
         return sparse.csc_array(rhs.astype(rhs.dtype.newbyteorder("=")))
     return rhs.tolist() if rng.random() < 0.2 else rhs
 
 
-def of_scipy(drawn: Drawn) -> Any:
+def scipy_solution(system: RandomSystem) -> Any:
     """What SciPy answers once it can read the matrix."""
-    given_type = getattr(drawn.A, "dtype", np.dtype("f8")).newbyteorder("=")
-    return linalg.spsolve(sparse.csc_array(drawn.numbers.astype("f8" if given_type == "g" else given_type)), drawn.b)
+    dtype = getattr(system.A, "dtype", np.dtype("f8")).newbyteorder("=")
+    return linalg.spsolve(sparse.csc_array(system.dense.astype("f8" if dtype == "g" else dtype)), system.b)
 
 
 @pytest.mark.parametrize("seed", range(sample_or_full(3, 10)))
-def test_random_systems_are_solved_as_by_scipy_or_it_is_said_why_not(seed: int) -> None:
+def test_spsolve_matches_scipy_or_reports_singularity_on_random_systems(seed: int) -> None:
     rng = np.random.default_rng(seed)
-    solved = refused = ambiguous = 0
+    solved = rejected = ambiguous = 0
     for _ in range(100):
-        drawn = draw(rng)
-        n, rank = len(drawn.numbers), np.linalg.matrix_rank(drawn.numbers)
-        columns = drawn.rhs.reshape(n, -1)
-        has_solution = np.linalg.matrix_rank(np.hstack([drawn.numbers, columns])) == rank
+        system = random_system(rng)
+        n, rank = len(system.dense), np.linalg.matrix_rank(system.dense)
+        columns = system.rhs.reshape(n, -1)
+        has_solution = np.linalg.matrix_rank(np.hstack([system.dense, columns])) == rank
         with warnings.catch_warnings(record=True) as caught:
             warnings.simplefilter("always")
             if not has_solution:
-                with pytest.raises(weir.SolveError) as refusal:
-                    weir.spsolve(drawn.A, drawn.b)
-                assert refusal.value.reason == "singular" and "no x solves" in str(refusal.value)
-                refused += 1
+                with pytest.raises(weir.SolveError) as raised:
+                    weir.spsolve(system.A, system.b)
+                assert raised.value.reason == "singular" and "no x solves" in str(raised.value)
+                rejected += 1
                 continue
-            x = weir.spsolve(drawn.A, drawn.b)
-        numbers = (x.toarray() if sparse.issparse(x) else x).reshape(n, -1)
+            x = weir.spsolve(system.A, system.b)
+        x_columns = (x.toarray() if sparse.issparse(x) else x).reshape(n, -1)
         tolerance = 1e-5 if x.dtype == np.float32 else 1e-9
-        np.testing.assert_allclose(drawn.numbers @ numbers, columns, atol=tolerance * np.abs(drawn.numbers).sum())
+        np.testing.assert_allclose(system.dense @ x_columns, columns, atol=tolerance * np.abs(system.dense).sum())
         if rank < n:
             assert any("one of many solutions" in str(warning.message) for warning in caught)
             ambiguous += 1
             continue
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
-            expected = of_scipy(drawn)
+            expected = scipy_solution(system)
         # Small integers become single precision there.
-        assert x.dtype == expected.dtype or x.dtype == np.float64, (drawn, x, expected)
+        assert x.dtype == expected.dtype or x.dtype == np.float64, (system, x, expected)
         assert x.shape == expected.shape and sparse.issparse(x) == sparse.issparse(expected)
         assert not caught, [str(warning.message) for warning in caught]
         solved += 1
-    assert solved > 50 and refused > 5 and ambiguous > 5, (solved, refused, ambiguous)
+    assert solved > 50 and rejected > 5 and ambiguous > 5, (solved, rejected, ambiguous)
 
 
 I = np.eye(2)
-WRONG = {
+INVALID_SYSTEMS = {
     "not square": (np.ones((2, 3)), [1, 2], "square matrix"),
     "not a matrix": ([1, 2], [1, 2], "2 dimensions"),
     "three dimensions": (np.ones((2, 2, 2)), [1, 2], "2 dimensions"),
@@ -134,31 +136,31 @@ WRONG = {
 }
 
 
-@pytest.mark.parametrize("wrong", WRONG)
+@pytest.mark.parametrize("case", INVALID_SYSTEMS)
 @pytest.mark.parametrize("function", [weir.solve, weir.live])
-def test_what_is_no_system_is_a_value_error_that_names_the_fault(wrong: str, function: Any) -> None:
-    A, b, said = WRONG[wrong]
-    with pytest.raises(weir.InvalidSystem, match=said) as refusal:
+def test_invalid_system_raises_a_value_error_that_names_the_problem(case: str, function: Any) -> None:
+    A, b, pattern = INVALID_SYSTEMS[case]
+    with pytest.raises(weir.InvalidSystem, match=pattern) as raised:
         function(A, b)
-    assert isinstance(refusal.value, ValueError)
+    assert isinstance(raised.value, ValueError)
 
 
-def test_the_way_out_of_complex_numbers_leads_out() -> None:
+def test_hint_for_complex_systems_gives_the_solution() -> None:
     A, b = np.array([[2, 1j], [0, 1 - 1j]]), np.array([1, 1j])
-    with pytest.raises(weir.InvalidSystem) as refusal:
+    with pytest.raises(weir.InvalidSystem) as raised:
         weir.solve(A, b)
-    matrix, vector = str(refusal.value.hint).partition(": ")[2].split(" and ")
+    matrix, vector = str(raised.value.hint).partition(": ")[2].split(" and ")
     names = {"scipy": __import__("scipy"), "numpy": np, "A": sparse.csr_array(A), "b": b}
     x = weir.solve(eval(matrix, names), eval(vector, names)).x
     np.testing.assert_allclose(A @ (x[:2] + 1j * x[2:]), b)
 
 
-def test_a_system_without_unknowns_is_refused() -> None:
+def test_empty_system_is_rejected() -> None:
     with pytest.raises(weir.InvalidSystem):
         weir.solve(np.empty((0, 0)), [])
 
 
-def test_a_solution_tells_how_good_it_is_and_stands_for_its_x() -> None:
+def test_solution_reports_its_accuracy_and_behaves_like_an_array() -> None:
     rng = np.random.default_rng(1)
     A = sparse.random_array((3000, 3000), density=1e-3, rng=rng) + 9 * sparse.eye_array(3000)
     expected = rng.standard_normal(3000)
@@ -174,41 +176,48 @@ def test_a_solution_tells_how_good_it_is_and_stands_for_its_x() -> None:
     assert "3,000 unknowns" in shown and solution.method in shown and solution.error_bound_kind in shown
 
 
-def test_a_method_that_fails_says_why_and_leaves_what_it_had() -> None:
+def test_failed_solve_reports_the_reason_and_its_best_iterate() -> None:
     A = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(500, 500))
-    with pytest.raises(weir.SolveError) as refusal:
+    with pytest.raises(weir.SolveError) as raised:
         weir.solve(A, np.ones(500), method="cg", preconditioner="none", max_iterations=7)
-    assert refusal.value.reason == "max_iterations" and "max_iterations" in str(refusal.value.hint)
-    assert refusal.value.x is not None and 0 < np.linalg.norm(1 - A @ refusal.value.x)
-    with pytest.raises(weir.SolveError, match="symmetric") as refusal:
+    assert raised.value.reason == "max_iterations" and "max_iterations" in str(raised.value.hint)
+    assert raised.value.x is not None and 0 < np.linalg.norm(1 - A @ raised.value.x)
+    with pytest.raises(weir.SolveError, match="symmetric") as raised:
         weir.solve([[1, 2], [0, 1]], [1, 1], method="cg")
-    assert refusal.value.reason == "unsuitable_method" and isinstance(refusal.value, np.linalg.LinAlgError)
+    assert raised.value.reason == "unsuitable_method" and isinstance(raised.value, np.linalg.LinAlgError)
 
 
 @pytest.mark.parametrize(
     "options",
-    [{"method": "cq"}, {"preconditioner": "ilut"}, {"tolerance": 2}, {"max_iterations": -1}, {"damping": -1.0}, {"time_budget": -1}],
+    [
+        {"method": "cq"},
+        {"preconditioner": "ilut"},
+        {"tolerance": 2},
+        {"max_iterations": -1},
+        {"damping": -1.0},
+        {"time_budget": -1},
+    ],
 )
-def test_an_option_that_there_is_not_is_named(options: dict[str, Any]) -> None:
+def test_invalid_option_value_is_rejected_by_name(options: dict[str, Any]) -> None:
     with pytest.raises(weir.InvalidOption, match=next(iter(options))):
         weir.solve(I, [1, 2], **options)
 
 
 @pytest.mark.parametrize("function", [weir.solve, weir.live])
-def test_an_option_of_another_name_is_told_by_its_own(function: Any) -> None:
+def test_unknown_option_gets_a_suggestion(function: Any) -> None:
     names = {"tol": "tolerance", "rtol": "tolerance", "iterations_max": "max_iterations", "x0": "method"}
-    for name, meant in names.items():
-        with pytest.raises(TypeError, match=f"{name}: .*{meant}"):
+    for name, suggestion in names.items():
+        with pytest.raises(TypeError, match=f"{name}: .*{suggestion}"):
             function(I, [1, 2], **{name: 1})
 
 
-def test_the_inverse_of_a_diagonal_is_stored_as_one() -> None:
+def test_inverse_of_a_diagonal_matrix_stays_sparse() -> None:
     diagonal = sparse.diags_array(np.full(300, 3.0), format="csc")
     inverse = weir.spsolve(diagonal, sparse.eye_array(300, format="csc"))
     assert inverse.nnz == 300 and np.allclose(inverse.diagonal(), 1 / 3)
 
 
-def test_where_numbers_end_scipys_stand_in_answers_and_warns() -> None:
+def test_spsolve_warns_and_returns_at_the_precision_limit() -> None:
     hilbert = 1 / (np.arange(12)[:, None] + np.arange(12) + 1)
     with pytest.warns(weir.WeirWarning):
         x = weir.spsolve(hilbert, np.ones(12))
@@ -216,7 +225,7 @@ def test_where_numbers_end_scipys_stand_in_answers_and_warns() -> None:
     assert np.abs(1 - hilbert @ x).max() < 1e-15 * 12 * np.abs(x).max()
 
 
-def test_a_prepared_matrix_solves_for_any_b_and_is_a_copy() -> None:
+def test_factorized_copies_the_matrix_and_solves_for_any_b() -> None:
     A = sparse.csc_array([[4.0, 1.0], [1.0, 3.0]])
     solve = weir.factorized(A)
     A.data[:] = 0
@@ -226,10 +235,10 @@ def test_a_prepared_matrix_solves_for_any_b_and_is_a_copy() -> None:
         solve([1, 2, 3])
 
 
-def test_an_exception_reaches_another_process_whole() -> None:
+def test_exceptions_survive_pickling() -> None:
     import pickle
 
-    with pytest.raises(weir.SolveError) as refusal:
+    with pytest.raises(weir.SolveError) as raised:
         weir.solve([[0]], [1])
-    copy = pickle.loads(pickle.dumps(refusal.value))
-    assert (str(copy), copy.reason, copy.x) == (str(refusal.value), refusal.value.reason, refusal.value.x)
+    copy = pickle.loads(pickle.dumps(raised.value))
+    assert (str(copy), copy.reason, copy.x) == (str(raised.value), raised.value.reason, raised.value.x)

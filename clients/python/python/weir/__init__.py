@@ -19,15 +19,15 @@ process. Environment variables say otherwise:
 from weir._api import live, solve
 from weir._attached import Attached
 from weir._errors import (
-    UpdateConflict,
+    AuthenticationError,
     Closed,
     InvalidOption,
     InvalidSystem,
-    AuthenticationError,
     PermissionDenied,
     QuotaExceeded,
     ServerError,
     SolveError,
+    UpdateConflict,
     WeirError,
     WeirWarning,
 )
@@ -39,12 +39,11 @@ from weir._states import State
 
 __all__ = [
     "Attached",
-    "UpdateConflict",
+    "AuthenticationError",
     "Closed",
     "Entries",
     "InvalidOption",
     "InvalidSystem",
-    "AuthenticationError",
     "Live",
     "PermissionDenied",
     "QuotaExceeded",
@@ -54,6 +53,7 @@ __all__ = [
     "SolveError",
     "State",
     "Undetermined",
+    "UpdateConflict",
     "Verification",
     "WeirError",
     "WeirWarning",

@@ -5,9 +5,17 @@ from __future__ import annotations
 from typing import Any, NoReturn
 
 from weir import _server
+from weir._arrays import as_compressed, as_vector
 from weir._live import Live, open_live
-from weir._solve import Method, Preconditioner, Solution, number_of, options_of, refuse_others, solve_once
-from weir._systems import compressed_of, vector_of
+from weir._solve import (
+    Method,
+    Preconditioner,
+    Solution,
+    as_finite_float,
+    build_options,
+    reject_unknown_options,
+    solve_once,
+)
 
 
 def solve(
@@ -22,7 +30,7 @@ def solve(
     restart: int | None = None,
     damping: float | None = None,
     max_memory: int | None = None,
-    **others: NoReturn,
+    **unknown_options: NoReturn,
 ) -> Solution:
     """Solve ``A x = b`` and tell how good the solution is.
 
@@ -66,10 +74,12 @@ def solve(
     >>> solution.method, solution.error_bound < 1e-12
     ('direct', True)
     """
-    refuse_others(solve, others)
-    matrix = compressed_of(A)
-    options = options_of(method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, max_memory)
-    return solve_once(_server.current(), matrix, vector_of(b, matrix.shape[0]), options)
+    reject_unknown_options(solve, unknown_options)
+    matrix = as_compressed(A)
+    options = build_options(
+        method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, max_memory
+    )
+    return solve_once(_server.current(), matrix, as_vector(b, matrix.shape[0]), options)
 
 
 def live(
@@ -84,7 +94,7 @@ def live(
     restart: int | None = None,
     damping: float | None = None,
     max_memory: int | None = None,
-    **others: NoReturn,
+    **unknown_options: NoReturn,
 ) -> Live:
     """Open a system that stays solved while its numbers change.
 
@@ -117,7 +127,7 @@ def live(
     >>> (after - before).round(3)
     array([ 0.136, -0.045])
     """
-    refuse_others(live, others)
-    options = options_of(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
-    options["update_tolerance"] = number_of("update_tolerance", update_tolerance)
+    reject_unknown_options(live, unknown_options)
+    options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
+    options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
     return open_live(_server.current(), A, b, options)

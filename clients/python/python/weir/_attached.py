@@ -4,47 +4,48 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
+from weir._arrays import Array, Vector
 from weir._client import Client
-from weir._copies import Place
-from weir._errors import Ended, InvalidOption, PermissionDenied, ServerError, WeirError
+from weir._errors import AttachedSessionEnded, InvalidOption, PermissionDenied, ServerError, WeirError
 from weir._live import Live
+from weir._local_copy import Coords
 from weir._session import Session
-from weir._systems import Array, Vector
-from weir._updates import NONE, NOTHING, Update, additions, settings
+from weir._updates import NO_INDICES, NO_VALUES, Update, increment_updates, set_updates
 
-
-UNCOUNTED = 1 << 31
+UNKNOWN_SIZE = 1 << 31
 """Stands for the number of unknowns where the key does not allow to read it."""
 
 
-class Unknown:
+class NoLocalCopy:
     """Stands where the copy of a system is, when there is none."""
 
     def __init__(self, size: int) -> None:
         self.size = size
 
-    def form(self) -> NoReturn:
+    def to_request(self) -> NoReturn:
         hint = "who opened it can open it again"
-        raise Ended("the session is gone, or has lost changes that were made here", "unknown_session", hint)
+        raise AttachedSessionEnded(
+            "the session is gone, or has lost changes that were made here", "unknown_session", hint
+        )
 
-    def add(self, place: Place, values: Vector) -> list[Update]:
-        if len(place) == 2:
-            raise _not_known("set the entry to its new value: system.set((i, j), value)")
-        return additions(place[0], values, values)
+    def add(self, coords: Coords, values: Vector) -> list[Update]:
+        if len(coords) == 2:
+            raise _no_local_copy_error("set the entry to its new value: system.set((i, j), value)")
+        return increment_updates(coords[0], values, values)
 
-    def set(self, place: Place, values: Vector) -> list[Update]:
-        if len(place) == 2:
-            return settings((*place, values, values), (NONE, NOTHING, NOTHING))
-        return settings((NONE, NONE, NOTHING, NOTHING), (place[0], values, values))
+    def set(self, coords: Coords, values: Vector) -> list[Update]:
+        if len(coords) == 2:
+            return set_updates((*coords, values, values), (NO_INDICES, NO_VALUES, NO_VALUES))
+        return set_updates((NO_INDICES, NO_INDICES, NO_VALUES, NO_VALUES), (coords[0], values, values))
 
-    def become(self, A: Any, b: Any) -> NoReturn:
-        raise _not_known("name what changes with add and set, or open a system of your own with weir.live")
+    def replace_with(self, A: Any, b: Any) -> NoReturn:
+        raise _no_local_copy_error("name what changes with add and set, or open a system of your own with weir.live")
 
     def undo(self, update: Update) -> None:
         pass
 
 
-def _not_known(hint: str) -> WeirError:
+def _no_local_copy_error(hint: str) -> WeirError:
     return WeirError("the numbers of a system that somebody else has opened are not known here", "not_known", hint)
 
 
@@ -69,35 +70,35 @@ class Attached(Live):
         self._latest = None
         return super().x
 
-    def _place(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
+    def _resolve_entries(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
         parts = index if isinstance(index, tuple) else (index,)
-        if len(self) == UNCOUNTED and any(isinstance(part, slice) for part in parts):
+        if len(self) == UNKNOWN_SIZE and any(isinstance(part, slice) for part in parts):
             raise PermissionDenied("this key does not allow to read how many entries that are", hint="name each entry")
-        return super()._place(index, value)
+        return super()._resolve_entries(index, value)
 
 
 def attach(server: Client, session: str) -> Attached:
     """See :meth:`Server.attach`."""
 
-    def look() -> dict[str, Any]:
-        can_change = True
+    def fetch_status() -> dict[str, Any]:
+        can_update = True
         try:
             try:
                 # No change at all, which tells whether it takes any.
                 server.request("POST", f"sessions/{session}/costs", [b""], "application/x-ndjson").read()
             except PermissionDenied:
-                can_change = False
-            status: dict[str, Any] = server.ask("GET", f"sessions/{session}")
+                can_update = False
+            status: dict[str, Any] = server.request_json("GET", f"sessions/{session}")
             return status
         except PermissionDenied:
-            if not can_change:
+            if not can_update:
                 raise
-            return {"session_id": session, "unknowns": UNCOUNTED}
+            return {"session_id": session, "unknowns": UNKNOWN_SIZE}
         except ServerError as error:
             if error.reason not in ("unknown_session", "session_ended", "not_live"):
                 raise
             raise InvalidOption(f"there is no live session {session}: {error.args[0]}", error.reason) from None
 
-    status = server.insist(look)
-    system = Unknown(status["unknowns"])
-    return Attached(system, Session(server, system, of_others=status["session_id"]))
+    status = server.retry(fetch_status)
+    system = NoLocalCopy(status["unknowns"])
+    return Attached(system, Session(server, system, attached_id=status["session_id"]))

@@ -20,12 +20,12 @@ def find_binary() -> str:
     ServerError
         There is none.
     """
-    named = os.environ.get("WEIR_BINARY")
-    if named:
-        if os.access(named, os.X_OK):
-            return named
-        raise ServerError(f"WEIR_BINARY names {named}, which is no program")
-    for path in _installed():
+    configured = os.environ.get("WEIR_BINARY")
+    if configured:
+        if os.access(configured, os.X_OK):
+            return configured
+        raise ServerError(f"WEIR_BINARY names {configured}, which is no program")
+    for path in _install_locations():
         if os.access(path, os.X_OK):
             return str(path)
     found = shutil.which("weir")
@@ -35,7 +35,7 @@ def find_binary() -> str:
     raise ServerError("the program weir, which solves, is not installed", hint=hint)
 
 
-def _installed() -> Iterator[Path]:
+def _install_locations() -> Iterator[Path]:
     """Where installers put programs: as they wrote it down, in this environment, and beside a ``--target`` folder."""
     try:
         for file in metadata.files("weir") or ():

@@ -16,17 +16,17 @@ from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from weir._errors import (
-    Busy,
     AuthenticationError,
     QuotaExceeded,
+    ServerBusy,
     ServerError,
     SessionGone,
     UpdateLost,
     WeirError,
-    error_of,
+    error_from_response,
     warn,
 )
-from weir._http import Address, AskAgain, Buffer, Connection, ConnectionLost, Response
+from weir._http import Address, Buffer, Connection, ConnectionLost, KeyRefreshed, Response
 
 if TYPE_CHECKING:
     import ssl
@@ -35,37 +35,41 @@ T = TypeVar("T")
 Key = str | Callable[[], str]
 """A key or token, or what tells the present one."""
 
-PATIENCE = 60.0
+DEFAULT_RETRY_TIMEOUT = 60.0
 """Seconds for which a server that cannot be reached, or has no room, is tried again."""
 
-LEAVING_MAX = 5.0
+CLEANUP_TIMEOUT = 5.0
 """Seconds for which a process that ends waits for a named server to take its leave."""
 
 
 class Client:
     """The connections of this process to one server, one per thread."""
 
-    _is_left = False
-    _is_slowed = False
+    _is_disconnected = False
+    _warned_of_rate_limit = False
 
     def __init__(
-        self, url: str, key: Key | None = None, patience: float = PATIENCE, context: ssl.SSLContext | None = None
+        self,
+        url: str,
+        key: Key | None = None,
+        retry_timeout: float = DEFAULT_RETRY_TIMEOUT,
+        context: ssl.SSLContext | None = None,
     ) -> None:
-        self._next_key = key if callable(key) else None
+        self._key_provider = key if callable(key) else None
         self._address = Address(url, key() if callable(key) else key, context)
-        self._patience = patience
-        self.begin()
-        begins_in_child(self)
+        self._retry_timeout = retry_timeout
+        self.reset()
+        reset_after_fork(self)
         _servers.add(self)
 
-    def begin(self) -> None:
+    def reset(self) -> None:
         """Begins without connections. So does a forked process: those that it sees are its parent's."""
         self._connections: dict[int, Connection] = {}
         self._interrupted: set[int] = set()
         # Of all queues this one alone may be used while Python collects garbage.
         self._abandoned: SimpleQueue[str | None] = SimpleQueue()
         self._has_cleaner = False
-        self._cleaned: SimpleQueue[None] = SimpleQueue()
+        self._cleaner_done: SimpleQueue[None] = SimpleQueue()
 
     def __repr__(self) -> str:
         return f"<weir server at {self.url}>"
@@ -94,7 +98,7 @@ class Client:
         body: Sequence[Buffer] = (),
         content_type: str = "",
         accept: str = "*/*",
-        over: Connection | None = None,
+        via: Connection | None = None,
     ) -> Response:
         """Asks over the connection of this thread. The body of the answer has to be read before the next request.
 
@@ -110,22 +114,22 @@ class Client:
         """
         deadline = 0.0
         while True:
-            connection = over or self._connection()
+            connection = via or self._connection()
             response = connection.request(method, f"/api/v1/{target}", body, content_type, accept)
             if response.status < 300:
                 break
             try:
-                self._refuse(response)
-            except AskAgain:
-                if over is not None:
+                self._raise_for_status(response)
+            except KeyRefreshed:
+                if via is not None:
                     raise
             except QuotaExceeded as error:
-                deadline = deadline or time.monotonic() + self._patience
-                self._rest(error, deadline)
-        found = response.headers.get("content-type", "nothing")
-        if response.status != 204 and accept not in ("*/*", found.partition(";")[0]):
-            self.hang_up()
-            raise ServerError(f"{self.url} answered {found} in place of {accept}: is it a weir?", "no_weir")
+                deadline = deadline or time.monotonic() + self._retry_timeout
+                self._wait_for_quota(error, deadline)
+        response_type = response.headers.get("content-type", "nothing")
+        if response.status != 204 and accept not in ("*/*", response_type.partition(";")[0]):
+            self.close_connection()
+            raise ServerError(f"{self.url} answered {response_type} in place of {accept}: is it a weir?", "no_weir")
         return response
 
     def _connection(self) -> Connection:
@@ -136,18 +140,18 @@ class Client:
             connection = self._connections[thread] = self.connect()
         return connection
 
-    def _rest(self, error: QuotaExceeded, deadline: float) -> None:
+    def _wait_for_quota(self, error: QuotaExceeded, deadline: float) -> None:
         """Waits until the server may be asked again, or raises the error if that is too late."""
         if time.monotonic() + error.retry_after > deadline:
             raise error
-        if not self._is_slowed:
-            self._is_slowed = True
+        if not self._warned_of_rate_limit:
+            self._warned_of_rate_limit = True
             warn(f"{self.url} makes this program wait: {error}; whoever runs it can set others")
         time.sleep(error.retry_after)
         if threading.get_ident() in self._interrupted:
             raise ConnectionLost("interrupted while it waited")
 
-    def _refuse(self, response: Response) -> None:
+    def _raise_for_status(self, response: Response) -> None:
         """Raises what an answer says that is no success.
 
         Raises
@@ -161,57 +165,59 @@ class Client:
         if response.status < 400:
             # Following it could send the key to another host, or without TLS.
             hint = "pass the final URL to weir.connect"
-            raise ServerError(f"{self.url} returned a redirect ({response.status}), which is not followed", "redirect", hint)
-        error = error_of(response.status, body)
-        if isinstance(error, AuthenticationError) and self._has_other_key(response.address):
-            raise AskAgain(str(error))
+            raise ServerError(
+                f"{self.url} returned a redirect ({response.status}), which is not followed", "redirect", hint
+            )
+        error = error_from_response(response.status, body)
+        if isinstance(error, AuthenticationError) and self._refresh_key(response.address):
+            raise KeyRefreshed(str(error))
         raise error
 
-    def _has_other_key(self, refused: Address) -> bool:
+    def _refresh_key(self, rejected: Address) -> bool:
         """Whether there is another key, which is used from now on. None is asked for in place of one that never was good."""
-        if self._next_key is not None and self._address.key == refused.key and refused.is_accepted:
-            self._address = Address(self._address.url, self._next_key(), self._address.context)
-        return self._address.key != refused.key
+        if self._key_provider is not None and self._address.key == rejected.key and rejected.was_key_accepted:
+            self._address = Address(self._address.url, self._key_provider(), self._address.context)
+        return self._address.key != rejected.key
 
-    def open(self, body: Sequence[Buffer], content_type: str) -> str:
+    def open_session(self, body: Sequence[Buffer], content_type: str) -> str:
         """Opens a session that lasts, and answers with its id. If this is interrupted, the session is ended."""
         if not self._has_cleaner:
-            start_new_thread(self._clean, ())
+            start_new_thread(self._run_cleaner, ())
             self._has_cleaner = True
-        answers: list[str | BaseException] = []
-        is_there: SimpleQueue[None] = SimpleQueue()
+        results: list[str | BaseException] = []
+        done: SimpleQueue[None] = SimpleQueue()
         is_cancelled = threading.Event()
 
-        def ask() -> None:
+        def send() -> None:
             try:
-                self.clear()
-                answer = self.request("POST", "sessions", body, content_type, "application/json").read()
-                answers.append(json.loads(answer)["session_id"])
+                self.delete_abandoned()
+                content = self.request("POST", "sessions", body, content_type, "application/json").read()
+                results.append(json.loads(content)["session_id"])
             except BaseException as error:
-                answers.append(error)
-            is_there.put(None)
+                results.append(error)
+            done.put(None)
             if is_cancelled.is_set():
-                self._abandon_opened(answers)
+                self._abandon_opened(results)
 
         # On a thread, because Ctrl-C does not reach that. Here it could come between the answer and its first use.
         try:
-            start_new_thread(ask, ())
-            is_there.get()
-            if isinstance(answers[0], str):
-                return answers[0]
-            raise answers[0]
+            start_new_thread(send, ())
+            done.get()
+            if isinstance(results[0], str):
+                return results[0]
+            raise results[0]
         except BaseException:
             is_cancelled.set()
-            self._abandon_opened(answers)
+            self._abandon_opened(results)
             raise
 
-    def ask(self, method: str, target: str, document: Any = None) -> Any:
+    def request_json(self, method: str, target: str, document: Any = None) -> Any:
         """Sends a JSON document, if there is one, and reads one."""
         body = [] if document is None else [json.dumps(document).encode()]
-        answer = self.request(method, target, body, "application/json", "application/json").read()
-        return json.loads(answer) if answer else None
+        content = self.request(method, target, body, "application/json", "application/json").read()
+        return json.loads(content) if content else None
 
-    def hang_up(self) -> None:
+    def close_connection(self) -> None:
         """Closes the connection of this thread, also within an answer."""
         connection = self._connections.get(threading.get_ident())
         if connection is not None:
@@ -224,11 +230,11 @@ class Client:
         if connection is not None:
             connection.interrupt()
 
-    def carry_on(self, thread: int) -> None:
+    def clear_interrupt(self, thread: int) -> None:
         """Takes an interruption back that came too late."""
         self._interrupted.discard(thread)
 
-    def insist(self, action: Callable[[], T]) -> T:
+    def retry(self, action: Callable[[], T]) -> T:
         """Does what may be done twice, again and again while the server is away or has no room.
 
         Raises
@@ -238,18 +244,18 @@ class Client:
         """
         thread, deadline, pause = threading.get_ident(), None, 0.0
         while True:
-            if self._is_left:
+            if self._is_disconnected:
                 raise ServerError("the server was left, as this program ends", "server_left")
             try:
                 return action()
-            except (ConnectionLost, Busy, SessionGone, UpdateLost) as error:
+            except (ConnectionLost, ServerBusy, SessionGone, UpdateLost) as error:
                 now = time.monotonic()
-                deadline = deadline or now + self._patience
+                deadline = deadline or now + self._retry_timeout
                 wait = max(pause, getattr(error, "retry_after", 0.0))
                 if now + wait > deadline:
                     if isinstance(error, WeirError):
                         raise
-                    detail = f"{error} (tried again for {self._patience:g} s)"
+                    detail = f"{error} (tried again for {self._retry_timeout:g} s)"
                     raise ServerError(detail, "unreachable") from error
                 time.sleep(wait)
                 pause = min(2 * pause + 0.01, 1.0)
@@ -260,36 +266,36 @@ class Client:
         """Has a session ended soon. Waits for nothing, so that Python may call it as it collects garbage."""
         self._abandoned.put(session)
 
-    def _abandon_opened(self, answers: list[str | BaseException]) -> None:
+    def _abandon_opened(self, results: list[str | BaseException]) -> None:
         """Ends the session of a cancelled `open`, if one was opened."""
-        for session in answers:
+        for session in results:
             if isinstance(session, str):
                 self.abandon(session)
 
-    def clear(self) -> None:
+    def delete_abandoned(self) -> None:
         """Ends the sessions that were abandoned, which gives others their memory."""
         try:
             while True:
-                self._end(self._abandoned.get_nowait())
+                self._delete_session(self._abandoned.get_nowait())
         except Empty:
             pass
 
-    def leave(self) -> None:
+    def disconnect(self) -> None:
         """Ends what this process has open there, as far as the server can be reached."""
         if self._has_cleaner:
             self._abandoned.put(None)
             try:
-                self._cleaned.get(timeout=LEAVING_MAX)
+                self._cleaner_done.get(timeout=CLEANUP_TIMEOUT)
             except Empty:
                 pass  # The server ends idle sessions.
-        self._is_left = True
+        self._is_disconnected = True
 
-    def _clean(self) -> None:
+    def _run_cleaner(self) -> None:
         while (session := self._abandoned.get()) is not None:
-            self._end(session)
-        self._cleaned.put(None)
+            self._delete_session(session)
+        self._cleaner_done.put(None)
 
-    def _end(self, session: str | None) -> None:
+    def _delete_session(self, session: str | None) -> None:
         try:
             if self.is_running():
                 self.request("DELETE", f"sessions/{session}").read()
@@ -297,32 +303,32 @@ class Client:
             pass  # It has ended already, or the server ends it once it is idle.
 
 
-class _OfProcess(Protocol):
+class _ProcessLocal(Protocol):
     """State that a forked process must reset, because its connections and locks belong to the parent."""
 
-    def begin(self) -> None: ...
+    def reset(self) -> None: ...
 
 
-_of_process: weakref.WeakSet[_OfProcess] = weakref.WeakSet()
+_process_locals: weakref.WeakSet[_ProcessLocal] = weakref.WeakSet()
 _servers: weakref.WeakSet[Client] = weakref.WeakSet()
 
 
-def begins_in_child(thing: _OfProcess) -> None:
+def reset_after_fork(state: _ProcessLocal) -> None:
     """Registers `thing` to be reset in forked processes."""
-    _of_process.add(thing)
+    _process_locals.add(state)
 
 
-def _leave_all() -> None:
+def _disconnect_all() -> None:
     for server in list(_servers):
-        server.leave()
+        server.disconnect()
     # Also those that are first used now: Python starts no more threads.
-    Client._is_left = True
+    Client._is_disconnected = True
 
 
-def _reset_after_fork() -> None:
-    for thing in list(_of_process):
-        thing.begin()
+def _reset_all() -> None:
+    for state in list(_process_locals):
+        state.reset()
 
 
-atexit.register(_leave_all)
-os.register_at_fork(after_in_child=_reset_after_fork)
+atexit.register(_disconnect_all)
+os.register_at_fork(after_in_child=_reset_all)

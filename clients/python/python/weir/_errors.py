@@ -65,7 +65,7 @@ class UpdateConflict(WeirError):
     """Somebody else has changed the live system, so its numbers are not known here."""
 
 
-class Busy(ServerError):
+class ServerBusy(ServerError):
     """The server has no room at the moment."""
 
     retry_after: float = 0.1
@@ -107,7 +107,7 @@ class UpdateLost(ServerError):
     """An acknowledged update was lost in a restart or failover."""
 
 
-class Ended(ServerError):
+class AttachedSessionEnded(ServerError):
     """The system of somebody else has ended."""
 
 
@@ -115,9 +115,9 @@ class WeirWarning(UserWarning):
     """Something about a system or its solution that one should know."""
 
 
-OF_SYSTEM = {"invalid_system", "invalid_costs", "malformed_body", "body_too_large"}
-OF_OPTIONS = {"invalid_request", "invalid_query"}
-OF_SOLVE = {
+SYSTEM_REASONS = {"invalid_system", "invalid_costs", "malformed_body", "body_too_large"}
+OPTION_REASONS = {"invalid_request", "invalid_query"}
+SOLVE_REASONS = {
     "unsolved",
     "unsuitable_method",
     "max_iterations",
@@ -134,46 +134,53 @@ OF_SOLVE = {
 """Why a solve can end without a solution."""
 
 
-OF_STATUS = {401: AuthenticationError, 403: PermissionDenied, 429: QuotaExceeded, 502: Busy, 503: Busy, 504: Busy}
+ERRORS_BY_STATUS = {
+    401: AuthenticationError,
+    403: PermissionDenied,
+    429: QuotaExceeded,
+    502: ServerBusy,
+    503: ServerBusy,
+    504: ServerBusy,
+}
 """What a status means where somebody before the server has answered."""
 
 
-def error_of(status: int, body: bytes | bytearray) -> WeirError:
+def error_from_response(status: int, body: bytes | bytearray) -> WeirError:
     """The exception for an answer that is no success."""
     try:
         problem = json.loads(body)
         detail = str(problem["detail"])
     except (ValueError, TypeError, KeyError):
-        said = body[:200].decode("utf-8", "replace").strip()
-        return OF_STATUS.get(status, ServerError)(f"the server answered with status {status}: {said}")
-    return error_of_problem(problem, detail)
+        text = body[:200].decode("utf-8", "replace").strip()
+        return ERRORS_BY_STATUS.get(status, ServerError)(f"the server answered with status {status}: {text}")
+    return error_from_problem(problem, detail)
 
 
-def error_of_problem(problem: dict[str, Any], detail: str) -> WeirError:
+def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
     """The exception for a problem document."""
     reason = str(problem.get("type", "")).rpartition("/")[2].replace("-", "_")
-    kinds: list[tuple[set[str], type[WeirError]]] = [
-        (OF_SYSTEM, InvalidSystem),
-        (OF_OPTIONS, InvalidOption),
-        (OF_SOLVE, SolveError),
+    classes: list[tuple[set[str], type[WeirError]]] = [
+        (SYSTEM_REASONS, InvalidSystem),
+        (OPTION_REASONS, InvalidOption),
+        (SOLVE_REASONS, SolveError),
         ({"unknown_session", "session_ended"}, SessionGone),
         ({"update_lost"}, UpdateLost),
-        ({"version_not_reached"}, Busy),
+        ({"version_not_reached"}, ServerBusy),
         ({"stale_costs"}, UpdateConflict),
         ({"authentication_required", "invalid_credentials"}, AuthenticationError),
         ({"insufficient_permissions"}, PermissionDenied),
         ({"quota_exceeded"}, QuotaExceeded),
     ]
-    kind = next((kind for reasons, kind in kinds if reason in reasons), ServerError)
+    error_class = next((error_class for reasons, error_class in classes if reason in reasons), ServerError)
     never_fits = reason == "insufficient_memory" and "retry_after_s" not in problem
-    if kind is ServerError and problem.get("status") in (429, 503) and not never_fits:
-        kind = Busy
-    if kind is AuthenticationError and "title" in problem:
+    if error_class is ServerError and problem.get("status") in (429, 503) and not never_fits:
+        error_class = ServerBusy
+    if error_class is AuthenticationError and "title" in problem:
         detail = f"{problem['title']}: {detail}"
-    error = kind(detail, reason, problem.get("hint"))
+    error = error_class(detail, reason, problem.get("hint"))
     if isinstance(error, PermissionDenied):
         error.required_permission = problem.get("required_permission")
-    if isinstance(error, Busy | QuotaExceeded):
+    if isinstance(error, ServerBusy | QuotaExceeded):
         error.retry_after = float(problem.get("retry_after_s", error.retry_after))
     return error
 

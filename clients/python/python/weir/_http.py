@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
 import numpy as np
-
 from weir._errors import ServerError
 
 if TYPE_CHECKING:
@@ -27,15 +26,15 @@ T = TypeVar("T")
 
 CONNECT_TIMEOUT = 10.0
 """Seconds until a host that does not answer counts as unreachable."""
-SILENCE_MAX = 30
+DEAD_PEER_TIMEOUT = 30
 """Seconds until a host that has vanished is noticed. A server that works for longer than that is waited for."""
-IDLE_MAX = 1.0
+MAX_UNCHECKED_IDLE = 1.0
 """A connection that was idle for longer (seconds) is looked at before it is used: the server may have closed it."""
-RECEIVED_MAX = 1 << 16
+RECEIVE_SIZE = 1 << 16
 """Bytes taken from the socket at a time."""
-HEAD_MAX = 1 << 20
+MAX_HEADER_BYTES = 1 << 20
 """Most bytes of a head."""
-JOINED_MAX = 1 << 18
+MAX_SINGLE_WRITE_BYTES = 1 << 18
 """Up to so many bytes a request is sent as one."""
 
 
@@ -43,7 +42,7 @@ class ConnectionLost(ConnectionError):
     """The connection broke. Whether the server has acted on the request is unknown."""
 
 
-class AskAgain(ConnectionLost):
+class KeyRefreshed(ConnectionLost):
     """The request did nothing. It is retried with another key."""
 
 
@@ -57,18 +56,18 @@ class Address:
         if key and not (key.isascii() and key.isprintable()):
             raise ValueError("a key consists of printable ASCII characters")
         self.key = key
-        self.is_accepted = False
+        self.was_key_accepted = False
         """Whether the key was good once."""
         self.context = context
-        self.is_encrypted = parts.scheme == "https"
+        self.uses_tls = parts.scheme == "https"
         self.host = parts.hostname
-        self.port = parts.port or (443 if self.is_encrypted else 80)
+        self.port = parts.port or (443 if self.uses_tls else 80)
         self.path = parts.path.rstrip("/")
         netloc = parts.netloc.rpartition("@")[2]
         self.url = f"{parts.scheme}://{netloc}{self.path}"
         self.headers = f"host: {netloc}\r\n" + (f"authorization: Bearer {key}\r\n" if key else "")
 
-    def encrypt(self, connected: socket.socket) -> socket.socket:
+    def wrap_tls(self, sock: socket.socket) -> socket.socket:
         """A connection through which nobody else can read, if the certificate of the server is trusted."""
         import ssl  # Takes 10 ms to load, and most servers are on this machine.
 
@@ -76,7 +75,7 @@ class Address:
             # Kept, because it reads all certificates that this machine trusts.
             self.context = ssl.create_default_context()
         try:
-            return self.context.wrap_socket(connected, server_hostname=self.host)
+            return self.context.wrap_socket(sock, server_hostname=self.host)
         except ssl.SSLCertVerificationError as error:
             # It stays so, and is not worth waiting for.
             raise ServerError(
@@ -95,8 +94,8 @@ class Connection:
     def __init__(self, address: Address) -> None:
         self.address = address
         self._is_open = True
-        self._is_last = False
-        self.is_answered = True
+        self._server_will_close = False
+        self.is_response_consumed = True
         """Nothing of an answer is left to be read."""
         try:
             self._socket = _connect(address)
@@ -105,26 +104,26 @@ class Connection:
         # It is kept for the next request, so nobody knows which one was the last.
         weakref.finalize(self, self._socket.close).atexit = False
         self._received = b""
-        self._used = time.monotonic()
+        self._last_used = time.monotonic()
 
     def request(
         self, method: str, target: str, body: Sequence[Buffer] = (), content_type: str = "", accept: str = "*/*"
     ) -> Response:
         """Sends a request and reads the head of its answer. Buffers in `body` hold bytes."""
         address, size = self.address, sum(map(len, body))
-        self.is_answered = False
-        of_body = f"content-type: {content_type}\r\n" if body else ""
+        self.is_response_consumed = False
+        body_headers = f"content-type: {content_type}\r\n" if body else ""
         head = (
             f"{method} {address.path}{target} HTTP/1.1\r\n{address.headers}accept: {accept}\r\n"
-            f"{of_body}content-length: {size}\r\n\r\n"
+            f"{body_headers}content-length: {size}\r\n\r\n"
         ).encode()
         return self.closing_on_error(self._exchange, [head, *body], size)
 
     def is_usable(self) -> bool:
         """Whether it is still open, as far as one can know without asking."""
-        if self._is_last or not self.is_answered:
+        if self._server_will_close or not self.is_response_consumed:
             self.close()
-        if self._is_open and time.monotonic() - self._used > IDLE_MAX:
+        if self._is_open and time.monotonic() - self._last_used > MAX_UNCHECKED_IDLE:
             # Nothing is due, so what there is to read is the end.
             poll = select.poll()
             poll.register(self._socket, select.POLLIN)
@@ -144,14 +143,14 @@ class Connection:
         except OSError:
             pass  # It was closed already.
 
-    def wait_at_most(self, seconds: float) -> None:
+    def set_timeout(self, seconds: float) -> None:
         """From now on, silence for so long breaks the connection. The cause is then a :class:`TimeoutError`."""
         self._socket.settimeout(seconds)
 
-    def closing_on_error(self, action: Callable[..., T], *arguments: Any) -> T:
+    def closing_on_error(self, action: Callable[..., T], *args: Any) -> T:
         """Does something with the connection, and closes it if that fails."""
         try:
-            return action(*arguments)
+            return action(*args)
         except BaseException as error:
             self.close()
             # A file that another thread has closed raises a `ValueError`.
@@ -162,7 +161,7 @@ class Connection:
     def read(self, size: int) -> bytes | bytearray:
         """Exactly so many bytes; with -1 all until the server closes the connection."""
         if size < 0:
-            rest = self._received + b"".join(iter(lambda: self._socket.recv(RECEIVED_MAX), b""))
+            rest = self._received + b"".join(iter(lambda: self._socket.recv(RECEIVE_SIZE), b""))
             self.close()
             return rest
         data = bytearray(size)
@@ -182,18 +181,18 @@ class Connection:
 
     def read_until(self, end: bytes) -> str:
         """A part of a head, without its `end`."""
-        while (at := self._received.find(end)) < 0:
-            received = self._socket.recv(RECEIVED_MAX)
-            if not received or len(self._received) > HEAD_MAX:
+        while (position := self._received.find(end)) < 0:
+            received = self._socket.recv(RECEIVE_SIZE)
+            if not received or len(self._received) > MAX_HEADER_BYTES:
                 raise ConnectionLost(f"{self.address.url} closed the connection")
             self._received += received
-        text = self._received[:at].decode("latin-1")
-        self._received = self._received[at + len(end) :]
+        text = self._received[:position].decode("latin-1")
+        self._received = self._received[position + len(end) :]
         return text
 
     def _exchange(self, request: Sequence[Buffer], size: int) -> Response:
         try:
-            if size <= JOINED_MAX:
+            if size <= MAX_SINGLE_WRITE_BYTES:
                 self._socket.sendall(b"".join(request))
             else:
                 for piece in request:
@@ -209,9 +208,9 @@ class Connection:
             first, *lines = self.read_until(b"\r\n\r\n").lower().split("\r\n")
             status = int(first.split(" ", 2)[1])
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
-        self._used = time.monotonic()
-        self._is_last = headers.get("connection") == "close"
-        self.address.is_accepted |= status < 300
+        self._last_used = time.monotonic()
+        self._server_will_close = headers.get("connection") == "close"
+        self.address.was_key_accepted |= status < 300
         return Response(self, status, headers)
 
 
@@ -231,7 +230,7 @@ class Response:
         if self._is_chunked:
             return b"".join(self._chunks())
         body = self._connection.closing_on_error(self._connection.read, self._size)
-        self._connection.is_answered = True
+        self._connection.is_response_consumed = True
         return body
 
     def read_floats(self) -> np.ndarray[Any, np.dtype[np.float64]]:
@@ -240,22 +239,22 @@ class Response:
             return np.frombuffer(self.read(), "<f8").astype(np.float64)
         values = np.empty(self._size // 8, "<f8")
         self._connection.closing_on_error(self._connection.read_into, values.data.cast("B"))
-        self._connection.is_answered = True
+        self._connection.is_response_consumed = True
         return values.astype(np.float64, copy=False)
 
     def lines(self) -> Iterator[bytes]:
         """The lines of a stream as they come, without their ends."""
         rest = b""
         for chunk in self._chunks() if self._is_chunked else iter([self.read()]):
-            *whole, rest = (rest + chunk).split(b"\n")
-            yield from whole
+            *complete, rest = (rest + chunk).split(b"\n")
+            yield from complete
         if rest:
             yield rest
 
     def _chunks(self) -> Iterator[bytes | bytearray]:
         while chunk := self._connection.closing_on_error(self._read_chunk):
             yield chunk
-        self._connection.is_answered = True
+        self._connection.is_response_consumed = True
 
     def _read_chunk(self) -> bytes | bytearray:
         connection = self._connection
@@ -268,18 +267,18 @@ class Response:
 
 
 def _connect(address: Address) -> socket.socket:
-    connected = socket.create_connection((address.host, address.port), CONNECT_TIMEOUT)
+    sock = socket.create_connection((address.host, address.port), CONNECT_TIMEOUT)
     try:
-        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         # Not every system has them.
-        for option, value in (("TCP_KEEPIDLE", SILENCE_MAX // 2), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
+        for option, value in (("TCP_KEEPIDLE", DEAD_PEER_TIMEOUT // 2), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
             if hasattr(socket, option):
-                connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
-        if address.is_encrypted:
-            connected = address.encrypt(connected)
-        connected.settimeout(None)
+                sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+        if address.uses_tls:
+            sock = address.wrap_tls(sock)
+        sock.settimeout(None)
     except BaseException:
-        connected.close()
+        sock.close()
         raise
-    return connected
+    return sock

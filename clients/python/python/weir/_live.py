@@ -12,20 +12,19 @@ from types import TracebackType
 from typing import Any, Protocol, cast
 
 import numpy as np
-
 from weir import _notebook
+from weir._arrays import Array, Vector, as_floats, as_indices
 from weir._client import Client
-from weir._copies import Copy, Place
-from weir._errors import Closed, Ended, InvalidSystem, SessionGone, SolveError, error_of_problem, warn
+from weir._errors import AttachedSessionEnded, Closed, InvalidSystem, SessionGone, SolveError, error_from_problem, warn
+from weir._local_copy import Coords, LocalCopy
 from weir._session import Session
-from weir._solve import Undetermined, doubts_about, undetermined_of
-from weir._states import Follower, State, latest_problem
-from weir._systems import Array, Vector, floats_of, indices_of
+from weir._solve import Undetermined, parse_undetermined, solution_warnings
+from weir._states import State, Subscription, latest_problem
 from weir._updates import Update
 
 WAIT_MS = 25_000
 """So long an answer is waited for at a time. Proxies close connections on which nothing moves for a minute."""
-ENTRIES_MAX = 1_000
+MAX_ENTRIES_PER_REQUEST = 1_000
 """Of one request for single entries."""
 
 
@@ -87,18 +86,18 @@ class System(Protocol):
     @property
     def size(self) -> int: ...
 
-    def add(self, place: Place, values: Vector) -> list[Update]: ...
+    def add(self, coords: Coords, values: Vector) -> list[Update]: ...
 
-    def set(self, place: Place, values: Vector) -> list[Update]: ...
+    def set(self, coords: Coords, values: Vector) -> list[Update]: ...
 
-    def become(self, A: Any, b: Any) -> list[Update]: ...
+    def replace_with(self, A: Any, b: Any) -> list[Update]: ...
 
 
 @dataclass(frozen=True)
-class _Reading:
+class _Snapshot:
     """The solution of the system after so many changes."""
 
-    changes: int
+    update_count: int
     x: Vector
     residual_norm: float
     error_bound: float
@@ -107,7 +106,7 @@ class _Reading:
     undetermined: tuple[Undetermined, ...]
 
 
-class Host(Protocol):
+class ServerInterface(Protocol):
     """The public interface of :class:`weir.Server`, which is defined in a module that imports this one."""
 
     @property
@@ -125,12 +124,14 @@ class Live:
     def __init__(self, system: System, session: Session) -> None:
         self._system = system
         self._session = session
-        self._latest: _Reading | None = None
+        self._latest: _Snapshot | None = None
 
     def __enter__(self) -> Live:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(
+        self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
+    ) -> None:
         self.close()
 
     def __len__(self) -> int:
@@ -138,17 +139,17 @@ class Live:
 
     def __repr__(self) -> str:
         closed = ", closed" if self._session.is_closed else ""
-        return f"<weir.Live of {len(self):,} unknowns, {self._session.changes():,} changes{closed}>"
+        return f"<weir.Live of {len(self):,} unknowns, {self._session.update_count():,} changes{closed}>"
 
     @property
-    def server(self) -> Host:
+    def server(self) -> ServerInterface:
         """Where it is solved."""
-        return cast(Host, self._session.server)
+        return cast(ServerInterface, self._session.server)
 
     @property
     def session_id(self) -> str:
         """By this id others find it on its server, such as with :meth:`Server.attach`."""
-        return self._session.use(lambda session, _: session)
+        return self._session.execute(lambda session, _: session)
 
     def add(self, index: Any, value: Any) -> None:
         """Add to entries of b, or of A.
@@ -167,9 +168,9 @@ class Live:
         UpdateConflict
             Somebody else has changed one of these entries of A. Nothing was added.
         """
-        place, values = self._place(index, value)
-        place, values = _each_once(place, values, len(self), _sums)
-        self._session.change(lambda: self._system.add(place, values))
+        coords, values = self._resolve_entries(index, value)
+        coords, values = _merge_duplicates(coords, values, len(self), _sum_per_group)
+        self._session.apply(lambda: self._system.add(coords, values))
 
     def set(self, index: Any, value: Any) -> None:
         """Set entries of b, or of A.
@@ -177,9 +178,9 @@ class Live:
         Takes and raises what :meth:`add` does. Of an entry that is named twice the last value counts. An entry of A
         need not have been stored.
         """
-        place, values = self._place(index, value)
-        place, values = _each_once(place, values, len(self), _latest)
-        self._session.change(lambda: self._system.set(place, values))
+        coords, values = self._resolve_entries(index, value)
+        coords, values = _merge_duplicates(coords, values, len(self), _last_per_group)
+        self._session.apply(lambda: self._system.set(coords, values))
 
     def update(self, A: Any = None, b: Any = None) -> int:
         """Make the system equal to ``A x = b``. Only what differs is sent.
@@ -206,32 +207,32 @@ class Live:
             before was sent.
         """
         self._session.check_copy()
-        count = self._session.change(lambda: self._system.become(A, b))
+        count = self._session.apply(lambda: self._system.replace_with(A, b))
         if not count:
-            self._session.look()
+            self._session.synchronize()
         self._session.check_copy()
         return count
 
-    def _place(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
+    def _resolve_entries(self, index: Any, value: Any) -> tuple[tuple[Array, ...], Vector]:
         """The entries that are meant, and a value for each."""
         if isinstance(index, tuple):
             if len(index) != 2:
                 raise IndexError(f"expected an index of b, or a pair (row, column) of A, found {len(index)} indices")
-            parts = [indices_of(part, len(self)) for part in index]
+            parts = [as_indices(part, len(self)) for part in index]
             if any(isinstance(part, slice) for part in index):
                 parts = list(np.ix_(*parts))
-            place = tuple(np.broadcast_arrays(*parts))
+            coords = tuple(np.broadcast_arrays(*parts))
         else:
-            place = (indices_of(index, len(self)),)
-        values, shape = floats_of(value, "value"), place[0].shape
-        if values.size != place[0].size:
+            coords = (as_indices(index, len(self)),)
+        values, shape = as_floats(value, "value"), coords[0].shape
+        if values.size != coords[0].size:
             try:
                 values = np.broadcast_to(values, shape)
             except ValueError:
-                detail = f"expected one value, or one for each of {place[0].size} entries, found {values.size}"
+                detail = f"expected one value, or one for each of {coords[0].size} entries, found {values.size}"
                 raise InvalidSystem(detail, "invalid_system") from None
         # A copy, because it may have to be sent again.
-        return tuple(part.ravel() for part in place), values.flatten()
+        return tuple(part.ravel() for part in coords), values.flatten()
 
     @property
     def x(self) -> Vector:
@@ -280,9 +281,9 @@ class Live:
         """
         yield from self.follow().states()
 
-    def follow(self) -> Follower:
+    def follow(self) -> Subscription:
         """What :meth:`states` iterates over, for who wants to end that from another thread."""
-        return Follower(self._session)
+        return Subscription(self._session)
 
     def entries(
         self,
@@ -305,23 +306,21 @@ class Live:
             The bounds hold with this probability, from 0.5 to below 1. Without it they are proven where that is
             possible.
         """
-        chosen = indices_of(indices, len(self)).ravel()
-        question: dict[str, Any] = {
-            "accuracy": accuracy if absolute_accuracy is None else {"absolute": absolute_accuracy}
-        }
+        selected = as_indices(indices, len(self)).ravel()
+        query: dict[str, Any] = {"accuracy": accuracy if absolute_accuracy is None else {"absolute": absolute_accuracy}}
         if confidence is not None:
-            question["confidence"] = confidence
-        found: list[dict[str, Any]] = []
-        for start in range(0, len(chosen), ENTRIES_MAX):
-            question["entries"] = chosen[start : start + ENTRIES_MAX].tolist()
-            found += self._ask("entries", question)["entries"]
-        bounds = [entry["error_bound"] for entry in found]
+            query["confidence"] = confidence
+        results: list[dict[str, Any]] = []
+        for start in range(0, len(selected), MAX_ENTRIES_PER_REQUEST):
+            query["entries"] = selected[start : start + MAX_ENTRIES_PER_REQUEST].tolist()
+            results += self._query("entries", query)["entries"]
+        bounds = [entry["error_bound"] for entry in results]
         return Entries(
-            indices=chosen,
-            values=np.array([_or(entry["value"], math.nan) for entry in found]),
-            error_bounds=np.array([_or(bound.get("absolute"), math.inf) for bound in bounds]),
+            indices=selected,
+            values=np.array([_or_default(entry["value"], math.nan) for entry in results]),
+            error_bounds=np.array([_or_default(bound.get("absolute"), math.inf) for bound in bounds]),
             error_bound_kinds=tuple(bound["kind"] for bound in bounds),
-            methods=tuple(entry["method"] for entry in found),
+            methods=tuple(entry["method"] for entry in results),
         )
 
     def verify(self, rows: Any = None, *, probes: int | None = None) -> Verification:
@@ -335,17 +334,17 @@ class Live:
             So many groups of 100 rows, which the server draws.
         """
         self._read()
-        question: dict[str, Any] = {"exhaustive": True}
+        query: dict[str, Any] = {"exhaustive": True}
         if rows is not None:
-            question = {"rows": indices_of(rows, len(self)).ravel().tolist()}
+            query = {"rows": as_indices(rows, len(self)).ravel().tolist()}
         elif probes is not None:
-            question = {"probe_count": probes}
-        answer = self._ask("verify", question)
-        faults = answer["faults"]
+            query = {"probe_count": probes}
+        result = self._query("verify", query)
+        faults = result["faults"]
         return Verification(
-            verified=answer["verified"],
-            score=answer["verification_score"],
-            rows_checked=answer["rows_probed"],
+            verified=result["verified"],
+            score=result["verification_score"],
+            rows_checked=result["rows_probed"],
             faulty_rows=sum(faults[kind] for kind in ("over_tolerance", "untracked", "corrupted")),
             first_faulty_row=faults["first_row"],
         )
@@ -358,64 +357,66 @@ class Live:
         """How it goes, for notebooks."""
         server = self._session.server
         try:
-            status, course = self._session.use(
+            status, history = self._session.execute(
                 lambda session, _: (
-                    server.ask("GET", f"sessions/{session}"),
-                    server.ask("GET", f"sessions/{session}/residuals"),
+                    server.request_json("GET", f"sessions/{session}"),
+                    server.request_json("GET", f"sessions/{session}/residuals"),
                 )
             )
-        except (Closed, Ended):
+        except (Closed, AttachedSessionEnded):
             return escape(repr(self))
-        return _notebook.view(status, self._session.changes(), course["residual_norms"])
+        return _notebook.render_status(status, self._session.update_count(), history["residual_norms"])
 
-    def _ask(self, target: str, question: dict[str, Any]) -> Any:
+    def _query(self, target: str, query: dict[str, Any]) -> Any:
         """Puts a question about the session as it is with all changes."""
         server = self._session.server
-        return self._session.use(
-            lambda session, version: server.ask("POST", f"{target}?at_least={version}", {"session_id": session, **question})
+        return self._session.execute(
+            lambda session, version: server.request_json(
+                "POST", f"{target}?at_least={version}", {"session_id": session, **query}
+            )
         )
 
-    def _read(self) -> _Reading:
-        latest, changes = self._latest, self._session.changes()
-        if latest is None or latest.changes != changes:
-            latest = self._latest = self._session.use(partial(self._fetch, changes))
+    def _read(self) -> _Snapshot:
+        latest, update_count = self._latest, self._session.update_count()
+        if latest is None or latest.update_count != update_count:
+            latest = self._latest = self._session.execute(partial(self._fetch, update_count))
         return latest
 
-    def _fetch(self, changes: int, session: str, version: int) -> _Reading:
+    def _fetch(self, update_count: int, session: str, version: int) -> _Snapshot:
         """Waits for the solution of the system as it is now."""
         server = self._session.server
         target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}"
         while True:
             response = server.request("GET", target, accept="application/octet-stream")
-            x, told = response.read_floats(), response.headers
-            self._session.notice(session, int(told["weir-system-version"]))
-            if told["weir-settled"] == "true":
+            x, headers = response.read_floats(), response.headers
+            self._session.record_version(session, int(headers["weir-system-version"]))
+            if headers["weir-settled"] == "true":
                 break
-            self._explain(session, version, x)
+            self._raise_if_unsolvable(session, version, x)
         undetermined: tuple[Undetermined, ...] = ()
-        if told.get("weir-undetermined", "0") != "0" or "weir-accuracy-warning" in told:
-            state = server.ask("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
-            undetermined = undetermined_of(state)
-            for doubt in doubts_about(state):
-                warn(doubt)
+        if headers.get("weir-undetermined", "0") != "0" or "weir-accuracy-warning" in headers:
+            state = server.request_json("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
+            undetermined = parse_undetermined(state)
+            for message in solution_warnings(state):
+                warn(message)
         x.setflags(write=False)
-        return _Reading(
-            changes,
+        return _Snapshot(
+            update_count,
             x,
-            residual_norm=float(told["weir-residual-norm"]),
-            error_bound=float(told.get("weir-error-bound", "inf")),
-            error_bound_kind=told.get("weir-error-bound-kind", "none"),
-            rounding_limited="weir-rounding-limited" in told,
+            residual_norm=float(headers["weir-residual-norm"]),
+            error_bound=float(headers.get("weir-error-bound", "inf")),
+            error_bound_kind=headers.get("weir-error-bound-kind", "none"),
+            rounding_limited="weir-rounding-limited" in headers,
             undetermined=undetermined,
         )
 
-    def _explain(self, session: str, version: int, x: Vector) -> None:
+    def _raise_if_unsolvable(self, session: str, version: int, x: Vector) -> None:
         """Raises what keeps the system from being solved, if it is not time alone."""
         server = self._session.server
-        status = server.ask("GET", f"sessions/{session}?at_least={version}")
+        status = server.request_json("GET", f"sessions/{session}?at_least={version}")
         if "unsolvable_reason" in status:
             problem = latest_problem(server, session, status["sequence"])
-            error = error_of_problem({"type": "unsolved", **problem}, status["unsolvable_reason"])
+            error = error_from_problem({"type": "unsolved", **problem}, status["unsolvable_reason"])
             if isinstance(error, SolveError):
                 error.x = x if len(x) else None
             raise error
@@ -423,40 +424,40 @@ class Live:
             raise SessionGone(f"the session has ended: {status['end_reason']}")
 
 
-def _or(value: float | None, otherwise: float) -> float:
-    return otherwise if value is None else value
+def _or_default(value: float | None, default: float) -> float:
+    return default if value is None else value
 
 
-def _each_once(
-    place: tuple[Array, ...], values: Vector, size: int, joined: Callable[[Array, Vector, int], Vector]
+def _merge_duplicates(
+    coords: tuple[Array, ...], values: Vector, size: int, merge: Callable[[Array, Vector, int], Vector]
 ) -> tuple[tuple[Array, ...], Vector]:
     """Entries without repetition. Values for the same one are `joined`."""
     if len(values) < 2:
-        return place, values
-    keys, groups = np.unique(place[0] if len(place) == 1 else place[0] * size + place[1], return_inverse=True)
+        return coords, values
+    keys, groups = np.unique(coords[0] if len(coords) == 1 else coords[0] * size + coords[1], return_inverse=True)
     if len(keys) == len(values):
-        return place, values
-    return (keys,) if len(place) == 1 else (keys // size, keys % size), joined(groups, values, len(keys))
+        return coords, values
+    return (keys,) if len(coords) == 1 else (keys // size, keys % size), merge(groups, values, len(keys))
 
 
-def _sums(groups: Array, values: Vector, count: int) -> Vector:
+def _sum_per_group(groups: Array, values: Vector, count: int) -> Vector:
     return np.bincount(groups, values, count).astype(np.float64, copy=False)
 
 
-def _latest(groups: Array, values: Vector, count: int) -> Vector:
-    latest = np.empty(count)
-    latest[groups] = values
-    return latest
+def _last_per_group(groups: Array, values: Vector, count: int) -> Vector:
+    last = np.empty(count)
+    last[groups] = values
+    return last
 
 
 def open_live(server: Client, A: Any, b: Any, options: dict[str, Any]) -> Live:
     """Opens a system on a server."""
-    copy = Copy(A, b, options)
+    copy = LocalCopy(A, b, options)
     session = Session(server, copy)
     try:
-        session.use(lambda *_: None)
+        session.execute(lambda *_: None)
         system = Live(copy, session)
-        weakref.finalize(system, session.give_up)
+        weakref.finalize(system, session.abandon)
     except BaseException:
         session.close()
         raise

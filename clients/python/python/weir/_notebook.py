@@ -7,38 +7,38 @@ from collections.abc import Sequence
 from html import escape
 from typing import Any
 
-from weir._solve import method_in_words
+from weir._solve import describe_method
 
 LEFT, WIDTH, HEIGHT, MARGIN = 40, 320, 80, 8
 """The curve is so large, in pixels, and has room for names at its left."""
-FAINT = "opacity:.75"
+MUTED = "opacity:.75"
 
 
-def view(status: dict[str, Any], changes: int, residuals: Sequence[float]) -> str:
+def render_status(status: dict[str, Any], update_count: int, residuals: Sequence[float]) -> str:
     """A piece of HTML in the colours of its page, light or dark."""
-    facts = {
-        "system": f"{status['unknowns']:,} unknowns, {status['nonzeros']:,} entries, {changes:,} changes",
+    fields = {
+        "system": f"{status['unknowns']:,} unknowns, {status['nonzeros']:,} entries, {update_count:,} changes",
         "state": "solved" if status["settled"] else status.get("unsolvable_reason", "being solved"),
-        "method": method_in_words(status["method"], status["preconditioner"]),
+        "method": describe_method(status["method"], status["preconditioner"]),
         "residual": f"{status['residual_norm']:.3g}" if "residual_norm" in status else "not known yet",
     }
     rows = "".join(
-        f'<tr><th scope="row" style="text-align:left;font-weight:normal;{FAINT}">{name}</th>'
-        f'<td style="text-align:left">{escape(fact)}</td></tr>'
-        for name, fact in facts.items()
+        f'<tr><th scope="row" style="text-align:left;font-weight:normal;{MUTED}">{name}</th>'
+        f'<td style="text-align:left">{escape(value)}</td></tr>'
+        for name, value in fields.items()
     )
-    return f'<div><table style="color:inherit">{rows}</table>{curve(residuals)}</div>'
+    return f'<div><table style="color:inherit">{rows}</table>{render_residual_plot(residuals)}</div>'
 
 
-def curve(residuals: Sequence[float]) -> str:
+def render_residual_plot(residuals: Sequence[float]) -> str:
     """The residual norms of the latest states, on a logarithmic scale; nothing where there are too few."""
     logs = [math.log10(norm) for norm in residuals if norm > 0]
     if len(logs) < 2:
         return ""
     low, high = math.floor(min(logs)), math.ceil(max(logs))
-    across, down = (WIDTH - LEFT - MARGIN) / (len(logs) - 1), (HEIGHT - 2 * MARGIN) / max(high - low, 1)
-    points = " ".join(f"{LEFT + i * across:.1f},{MARGIN + (high - log) * down:.1f}" for i, log in enumerate(logs))
-    names = "".join(
+    x_step, y_step = (WIDTH - LEFT - MARGIN) / (len(logs) - 1), (HEIGHT - 2 * MARGIN) / max(high - low, 1)
+    points = " ".join(f"{LEFT + i * x_step:.1f},{MARGIN + (high - log) * y_step:.1f}" for i, log in enumerate(logs))
+    tick_labels = "".join(
         f'<text x="{LEFT - 6}" y="{y}" text-anchor="end" dominant-baseline="middle">1e{power}</text>'
         for power, y in ((high, MARGIN), (low, HEIGHT - MARGIN))
     )
@@ -46,7 +46,7 @@ def curve(residuals: Sequence[float]) -> str:
     label = f"residual norm of the last {len(logs)} states, between 1e{high} and 1e{low}"
     return (
         f'<svg role="img" aria-label="{label}" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}" '
-        f'style="color:inherit;font-size:11px"><g fill="currentColor" style="{FAINT}">{names}</g>'
+        f'style="color:inherit;font-size:11px"><g fill="currentColor" style="{MUTED}">{tick_labels}</g>'
         f'<g fill="none" stroke="currentColor"><path d="{axes}" opacity=".3"/>'
         f'<polyline points="{points}" stroke-width="1.5"/></g></svg>'
     )

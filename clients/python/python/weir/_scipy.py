@@ -9,12 +9,11 @@ from typing import Any
 
 import numpy as np
 from scipy import sparse
-
 from weir import _server
+from weir._arrays import Array, Vector, as_compressed, as_floats
 from weir._errors import InvalidSystem, SolveError, warn
 from weir._live import open_live
 from weir._solve import solve_once
-from weir._systems import Array, Vector, compressed_of, floats_of
 
 DIRECT = {"method": "direct", "tolerance": 1e-14, "max_memory_bytes": 1 << 50}
 """The only memory limit is the server's. At a tolerance this close to the rounding floor, a live system solves every
@@ -49,9 +48,9 @@ def spsolve(A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = T
         `A` is singular to working precision, and no solution was found. SciPy returns NaN or huge entries then. If
         there are many solutions, a warning is issued and `x` is one of them.
     """
-    matrix = compressed_of(A)
+    matrix = as_compressed(A)
     is_sparse = sparse.issparse(b)
-    columns = floats_of(b.toarray() if is_sparse else b, "b")
+    columns = as_floats(b.toarray() if is_sparse else b, "b")
     if columns.ndim not in (1, 2) or len(columns) != matrix.shape[0]:
         detail = f"expected b with {matrix.shape[0]} rows, as A has, found shape {columns.shape}"
         raise InvalidSystem(detail, "invalid_system")
@@ -83,7 +82,7 @@ def factorized(A: Any) -> Callable[[Any], Array]:
     >>> solve([1, 2]).round(3)
     array([0.091, 0.636])
     """
-    matrix = compressed_of(A).copy()
+    matrix = as_compressed(A).copy()
     rows = matrix.shape[0]
     lock, current = threading.Lock(), DIRECT
     system = open_live(_server.current(), matrix, np.zeros(rows), current)
@@ -96,17 +95,17 @@ def factorized(A: Any) -> Callable[[Any], Array]:
         system.update(b=b)
         return system.x
 
-    def column(b: Vector) -> Vector:
+    def solve_column(b: Vector) -> Vector:
         with lock:
             return _direct_if_it_fits(partial(solve_with, b))
 
     def solve(b: Any) -> Array:
-        columns = floats_of(b, "b")
+        columns = as_floats(b, "b")
         if columns.ndim not in (1, 2) or len(columns) != rows:
             raise InvalidSystem(f"expected b with {rows} rows, as A has, found shape {columns.shape}", "invalid_system")
         if columns.ndim == 1:
-            return column(columns).copy()
-        return np.stack([column(b) for b in columns.T], axis=1) if columns.size else columns.copy()
+            return solve_column(columns).copy()
+        return np.stack([solve_column(b) for b in columns.T], axis=1) if columns.size else columns.copy()
 
     return solve
 

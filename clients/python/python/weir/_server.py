@@ -13,8 +13,8 @@ from typing import IO, TYPE_CHECKING, TypeVar
 
 from weir._attached import Attached, attach
 from weir._binary import find_binary
-from weir._client import PATIENCE, Client, Key
-from weir._errors import Busy, PermissionDenied, QuotaExceeded, ServerError
+from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
+from weir._errors import PermissionDenied, QuotaExceeded, ServerBusy, ServerError
 from weir._http import Address, ConnectionLost
 
 if TYPE_CHECKING:
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-STARTS_MAX = 3
+MAX_STARTS = 3
 """A server of our own that ends so often while it does one thing is not started for it again."""
 
-OF_SHARED = {"WEIR_KEY", "WEIR_ACCESS", "WEIR_NO_AUTH", "WEIR_TLS_CERT", "WEIR_TLS_KEY"}
+SHARED_SERVER_VARIABLES = {"WEIR_KEY", "WEIR_ACCESS", "WEIR_NO_AUTH", "WEIR_TLS_CERT", "WEIR_TLS_KEY"}
 """Variables of servers that others reach. One of our own is reached by this process alone, without a key."""
 
 
@@ -56,7 +56,7 @@ class Server(Client):
         return attach(self, session)
 
 
-class OwnServer(Server):
+class PrivateServer(Server):
     """A server that starts when it is first needed and ends with this process, however that ends."""
 
     _process: subprocess.Popen[bytes] | None = None
@@ -65,15 +65,15 @@ class OwnServer(Server):
     def __init__(self) -> None:
         super().__init__("http://127.0.0.1")
 
-    def begin(self) -> None:
-        super().begin()
-        self._starting = threading.Lock()
+    def reset(self) -> None:
+        super().reset()
+        self._start_lock = threading.Lock()
         if self._process is not None:
             self._process.returncode = 0  # The parent's, and not for us to wait for.
             self._process = None
 
     def address(self) -> Address:
-        with self._starting:
+        with self._start_lock:
             if not self.is_running():
                 self._start()
             return self._address
@@ -82,24 +82,24 @@ class OwnServer(Server):
         # A thread waits for its end. `poll` has a lock that Ctrl-C can leave closed for ever.
         return self._process is not None and self._process.returncode is None
 
-    def insist(self, action: Callable[[], T]) -> T:
-        starts_max = self._starts + STARTS_MAX
+    def retry(self, action: Callable[[], T]) -> T:
+        max_starts = self._starts + MAX_STARTS
 
-        def unless_it_ends_every_time() -> T:
-            if self._starts > starts_max:
-                how = self._last_words(self._process)
-                raise ServerError(f"our server ended {STARTS_MAX} times while it did this: {how}", "server_ended")
+        def attempt() -> T:
+            if self._starts > max_starts:
+                report = self._exit_report(self._process)
+                raise ServerError(f"our server ended {MAX_STARTS} times while it did this: {report}", "server_ended")
             return action()
 
-        return super().insist(unless_it_ends_every_time)
+        return super().retry(attempt)
 
     def process_id(self) -> int | None:
         """Which process it is; None if it does not run."""
         return self._process.pid if self._process is not None and self.is_running() else None
 
-    def leave(self) -> None:
+    def disconnect(self) -> None:
         """Ends it. It has nothing to put in order."""
-        self._is_left = True
+        self._is_disconnected = True
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -114,7 +114,11 @@ class OwnServer(Server):
         self._log: IO[bytes] = tempfile.TemporaryFile()
         process = subprocess.Popen(
             [binary, "serve", "--bind", "127.0.0.1:0", "--store", "none", "--parent", str(os.getpid())],
-            env={name: value for name, value in (_limits() | os.environ).items() if name not in OF_SHARED},
+            env={
+                name: value
+                for name, value in (_default_limits() | os.environ).items()
+                if name not in SHARED_SERVER_VARIABLES
+            },
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=self._log,
@@ -124,27 +128,27 @@ class OwnServer(Server):
         try:
             assert process.stdout is not None
             with process.stdout as output:
-                listens = re.search(rb"http://[0-9.:]+", output.readline())
-            if listens is None:
+                url_match = re.search(rb"http://[0-9.:]+", output.readline())
+            if url_match is None:
                 process.wait()
-                raise ServerError(f"{binary} does not start: {self._last_words(process)}", "server_ended")
+                raise ServerError(f"{binary} does not start: {self._exit_report(process)}", "server_ended")
             start_new_thread(process.wait, ())
         except BaseException:
             process.kill()
             process.wait()
             raise
-        self._process, self._address = process, Address(listens[0].decode())
+        self._process, self._address = process, Address(url_match[0].decode())
 
-    def _last_words(self, process: subprocess.Popen[bytes] | None) -> str:
+    def _exit_report(self, process: subprocess.Popen[bytes] | None) -> str:
         """How it ended, and what it wrote before."""
         self._log.seek(0)
         text = self._log.read(10_000).decode("utf-8", "replace").strip()
         code = process.returncode if process else None
-        ended = f"killed by signal {-code}, perhaps for want of memory" if code and code < 0 else f"exit code {code}"
-        return f"{ended}\n{text}" if text else ended
+        status = f"killed by signal {-code}, perhaps for want of memory" if code and code < 0 else f"exit code {code}"
+        return f"{status}\n{text}" if text else status
 
 
-def _limits() -> dict[str, str]:
+def _default_limits() -> dict[str, str]:
     """Limits for one user on his own machine. Those that the environment sets come first."""
     memory = f"{3 * os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE') // 4}B"
     return {
@@ -158,13 +162,17 @@ def _limits() -> dict[str, str]:
     }
 
 
-_choosing = threading.Lock()
-_chosen: dict[tuple[str | None, str | None], Server] = {}
+_defaults_lock = threading.Lock()
+_default_servers: dict[tuple[str | None, str | None], Server] = {}
 _connected: Server | None = None
 
 
 def connect(
-    url: str | None, key: Key | None = None, *, patience: float = PATIENCE, context: ssl.SSLContext | None = None
+    url: str | None,
+    key: Key | None = None,
+    *,
+    retry_timeout: float = DEFAULT_RETRY_TIMEOUT,
+    context: ssl.SSLContext | None = None,
 ) -> Server:
     """Has everything that follows use the server at `url`.
 
@@ -194,7 +202,7 @@ def connect(
         The server does not answer.
     """
     global _connected
-    _connected = None if url is None else _reached(url, key, patience, context)
+    _connected = None if url is None else _connect_and_check(url, key, retry_timeout, context)
     return current()
 
 
@@ -204,27 +212,29 @@ def current() -> Server:
         return _connected
     url = os.environ.get("WEIR_URL") or None
     key = os.environ.get("WEIR_KEY") if url else None
-    with _choosing:
-        if (url, key) not in _chosen:
-            _chosen[url, key] = _reached(url, key, PATIENCE) if url else OwnServer()
-        return _chosen[url, key]
+    with _defaults_lock:
+        if (url, key) not in _default_servers:
+            _default_servers[url, key] = _connect_and_check(url, key, DEFAULT_RETRY_TIMEOUT) if url else PrivateServer()
+        return _default_servers[url, key]
 
 
-def _reached(url: str, key: Key | None, patience: float, context: ssl.SSLContext | None = None) -> Server:
+def _connect_and_check(
+    url: str, key: Key | None, retry_timeout: float, context: ssl.SSLContext | None = None
+) -> Server:
     """The server there. That it answers is looked at once: who has mistyped its name should not wait."""
-    server = Server(url, key, patience, context)
+    server = Server(url, key, retry_timeout, context)
     try:
-        server.ask("GET", "status")
-    except (Busy, PermissionDenied, QuotaExceeded):
+        server.request_json("GET", "status")
+    except (ServerBusy, PermissionDenied, QuotaExceeded):
         pass  # It is there.
     except ConnectionLost as error:
         raise ServerError(str(error), "unreachable") from error
     return server
 
 
-def _begin_anew() -> None:
-    global _choosing
-    _choosing = threading.Lock()
+def _reset_lock() -> None:
+    global _defaults_lock
+    _defaults_lock = threading.Lock()
 
 
-os.register_at_fork(after_in_child=_begin_anew)
+os.register_at_fork(after_in_child=_reset_lock)

@@ -24,27 +24,27 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Protocol, TypeVar
 
-from weir._client import Client, begins_in_child
-from weir._errors import UpdateConflict, Closed, PermissionDenied, ServerError, SessionGone, UpdateLost, WeirError
+from weir._client import Client, reset_after_fork
+from weir._errors import Closed, PermissionDenied, ServerError, SessionGone, UpdateConflict, UpdateLost, WeirError
 from weir._http import Buffer, ConnectionLost
 from weir._updates import Update
 
 T = TypeVar("T")
 
-LIFE = 10**10
+VERSIONS_PER_EPOCH = 10**10
 """Versions in one life of a session."""
-KEPT_LATE = 1.0
+DURABILITY_MARGIN = 1.0
 """Seconds beyond those that the server names until an update counts as kept."""
-STREAM_WITHIN = 2.0
+STREAM_TIMEOUT = 2.0
 """Seconds until a stream that tells nothing counts as held back by a proxy."""
-LOG_BYTES_MAX = 1 << 26
+MAX_LOG_BYTES = 1 << 26
 """Of updates that may have to be sent again. Where more were lost, the whole system is sent."""
 
 
 class System(Protocol):
     """What a session is opened with: our copy of a system."""
 
-    def form(self) -> tuple[list[Buffer], str]: ...
+    def to_request(self) -> tuple[list[Buffer], str]: ...
 
     def undo(self, update: Update) -> None: ...
 
@@ -52,32 +52,32 @@ class System(Protocol):
 class Session:
     """One live session, for all threads of a process."""
 
-    def __init__(self, server: Client, system: System, of_others: str | None = None) -> None:
+    def __init__(self, server: Client, system: System, attached_id: str | None = None) -> None:
         """`system` is opened when it is needed, unless it is there already, as a session `of_others`."""
         self.server = server
         self._system = system
-        self._of_others = of_others
+        self._attached_id = attached_id
         self.is_closed = False
         self._is_copy_ahead = False
         self._sequence = 0
-        self._counted = 0, 0
+        self._observed = 0, 0
         """The latest version that the server has told, and how many updates up to there are not known to be ours.
 
         Both at once, because Ctrl-C may come between two assignments.
         """
-        self.begin()
-        begins_in_child(self)
+        self.reset()
+        reset_after_fork(self)
 
-    def begin(self) -> None:
+    def reset(self) -> None:
         """Begins without a session. So does a forked process: the one that it sees is its parent's."""
         self.lock = threading.RLock()
         self._source = uuid.uuid4().hex
-        self._forget(self._of_others)
+        self._switch_to(self._attached_id)
 
-    def _forget(self, session: str | None = None) -> None:
+    def _switch_to(self, session: str | None = None) -> None:
         """Begins with another session, which has every change."""
         self._id = session
-        self._counted = 0, self._counted[1]
+        self._observed = 0, self._observed[1]
         self._version = 0
         """The version of our last acknowledged update."""
         self._unsent: deque[Update] = deque()
@@ -85,7 +85,7 @@ class Session:
         """Acknowledged updates, each after the version of its predecessor."""
         self._log_bytes = 0
 
-    def change(self, alter: Callable[[], list[Update]]) -> int:
+    def apply(self, modify_copy: Callable[[], list[Update]]) -> int:
         """Has updates count, in order, and answers with the number of their edits.
 
         `alter` makes them in our copy, unless it raises a :class:`WeirError`. If this is interrupted they still count:
@@ -99,24 +99,24 @@ class Session:
         with self.lock:
             self._check_open()
             # Ctrl-C may come anywhere. If this still stands at the next use, the system is sent as a whole.
-            self._is_copy_ahead = self._of_others is None
+            self._is_copy_ahead = self._attached_id is None
             try:
-                updates = alter()
+                updates = modify_copy()
             except WeirError:
                 self._is_copy_ahead = False
                 raise
             for update in updates:
-                self._name(update)
+                self._assign_sequence(update)
                 self._unsent.append(update)
             self._is_copy_ahead = False
-            self.use(lambda *_: None)
+            self.execute(lambda *_: None)
             return sum(update.count for update in updates)
 
-    def changes(self) -> int:
+    def update_count(self) -> int:
         """A number that every change makes larger."""
         return self._sequence + self._is_copy_ahead
 
-    def use(self, action: Callable[[str, int], T]) -> T:
+    def execute(self, action: Callable[[str, int], T]) -> T:
         """Sends all pending updates, then calls `action` with the session's ID and the version to pass as `at_least`.
 
         `action` is called again if the connection, the session or an update was lost.
@@ -124,7 +124,7 @@ class Session:
 
         def attempt() -> T:
             with self.lock:
-                self._deliver()
+                self._flush()
                 session, version = str(self._id), self._version
             try:
                 return action(session, version)
@@ -132,22 +132,24 @@ class Session:
                 self._recover(session, version, error)
                 raise
 
-        return self.server.insist(attempt)
+        return self.server.retry(attempt)
 
-    def notice(self, session: str, version: int) -> None:
+    def record_version(self, session: str, version: int) -> None:
         """Records a version that the server has reported."""
         with self.lock:
             if session == self._id:
-                self._count(session, version)
+                self._count_updates(session, version)
 
-    def look(self) -> int:
+    def synchronize(self) -> int:
         """Reads the server's version and replays lost updates. Returns the version of our last update."""
 
-        def ask(session: str, version: int) -> int:
-            self.notice(session, self.server.ask("GET", f"sessions/{session}?at_least={version}")["system_version"])
+        def fetch_version(session: str, version: int) -> int:
+            self.record_version(
+                session, self.server.request_json("GET", f"sessions/{session}?at_least={version}")["system_version"]
+            )
             return version
 
-        return self.use(ask)
+        return self.execute(fetch_version)
 
     def check_copy(self) -> None:
         """Sees whether our copy is what the server holds, as far as that has told.
@@ -157,35 +159,35 @@ class Session:
         UpdateConflict
             It is not.
         """
-        if self._counted[1]:
+        if self._observed[1]:
             # That may be one of ours, whose answer was interrupted.
-            self.use(lambda *_: None)
-        self._refuse_foreign()
+            self.execute(lambda *_: None)
+        self._raise_on_foreign_updates()
 
-    def _refuse_foreign(self) -> None:
+    def _raise_on_foreign_updates(self) -> None:
         """Raises if somebody else has changed what we have a copy of."""
-        if self._counted[1] and self._of_others is None:
+        if self._observed[1] and self._attached_id is None:
             hint = "name what changes with add and set, or open a system of your own with weir.live(A, b)"
             detail = "somebody else has changed the system, so its numbers are not known here"
             raise UpdateConflict(detail, "changed_by_others", hint)
 
-    def _count(self, session: str, version: int) -> None:
+    def _count_updates(self, session: str, version: int) -> None:
         """Counts the updates up to a version."""
-        latest, foreign = self._counted
-        life = version - version % LIFE
-        if life > latest:
+        latest, foreign = self._observed
+        epoch_start = version - version % VERSIONS_PER_EPOCH
+        if epoch_start > latest:
             # Of the life before, too, there may be more than we know.
-            kept = self._kept_version(session, life)
-            foreign += max(kept - max(latest, kept - kept % LIFE), 0)
-            latest = life
-        self._counted = max(version, latest), foreign + max(version - latest, 0)
+            durable = self._last_durable_version(session, epoch_start)
+            foreign += max(durable - max(latest, durable - durable % VERSIONS_PER_EPOCH), 0)
+            latest = epoch_start
+        self._observed = max(version, latest), foreign + max(version - latest, 0)
 
-    def _kept_version(self, session: str, life: int) -> int:
+    def _last_durable_version(self, session: str, epoch_start: int) -> int:
         """The last version before a life of the session, as that tells at its beginning."""
         connection = self.server.connect()
-        connection.wait_at_most(STREAM_WITHIN)
+        connection.set_timeout(STREAM_TIMEOUT)
         try:
-            target = f"/api/v1/sessions/{session}/stream?include_solution=false&from_sequence={life}"
+            target = f"/api/v1/sessions/{session}/stream?include_solution=false&from_sequence={epoch_start}"
             # It begins with what was opened, and that it was restored.
             lines = islice(connection.request("GET", target, accept="application/x-ndjson").lines(), 2)
             return max((json.loads(line).get("durable_version", 0) for line in lines), default=0)
@@ -200,19 +202,19 @@ class Session:
         """Ends the session."""
         with self.lock:
             self.is_closed = True
-            self.give_up()
+            self.abandon()
 
-    def give_up(self) -> None:
+    def abandon(self) -> None:
         """Has the session ended soon. Waits for nothing: Python calls this as it collects garbage."""
         session, self._id = self._id, None
-        if session is not None and session != self._of_others:
+        if session is not None and session != self._attached_id:
             self.server.abandon(session)
 
     def _check_open(self) -> None:
         if self.is_closed:
             raise Closed("the live system was closed")
 
-    def _deliver(self) -> None:
+    def _flush(self) -> None:
         """Sends what the server does not have. What it refuses is taken back, with all that comes after it."""
         self._check_open()
         try:
@@ -221,7 +223,7 @@ class Session:
             # What could not be sent is sent with the next use, unless it may not be.
             if isinstance(error, ServerError) and not isinstance(error, PermissionDenied):
                 raise
-            self._is_copy_ahead = self._of_others is None
+            self._is_copy_ahead = self._attached_id is None
             while self._unsent:
                 self._system.undo(self._unsent.pop())
             self._is_copy_ahead = False
@@ -229,8 +231,8 @@ class Session:
 
     def _send_all(self) -> None:
         if self._is_copy_ahead:
-            self._refuse_foreign()
-            self.give_up()
+            self._raise_on_foreign_updates()
+            self.abandon()
             self._sequence += 1
             self._is_copy_ahead = False
         if self._id is None:
@@ -245,45 +247,49 @@ class Session:
 
     def _open(self) -> None:
         """Opens a session with the system as it is. That has all changes in it."""
-        form = self._system.form()
-        self._refuse_foreign()
-        self._forget(self.server.open(*form))
+        request = self._system.to_request()
+        self._raise_on_foreign_updates()
+        self._switch_to(self.server.open_session(*request))
 
     def _send(self, session: str, update: Update) -> None:
         """Sends an update and notes it in the log."""
-        query, body, content_type = update.form(self._source)
+        query, body, content_type = update.to_request(self._source)
         target = f"sessions/{session}/costs?at_least={self._version}{query}"
         try:
-            answer = json.loads(self.server.request("POST", target, body, content_type).read())
+            ack = json.loads(self.server.request("POST", target, body, content_type).read())
         except UpdateConflict:
-            self._count(session, self.server.ask("GET", f"sessions/{session}")["system_version"])
+            self._count_updates(session, self.server.request_json("GET", f"sessions/{session}")["system_version"])
             if update.version:
-                self.give_up()
+                self.abandon()
                 raise SessionGone("the server was restarted with an old state") from None
             hint = "set them to their new values: system.set((i, j), value)"
             detail = "somebody else has changed entries of A that this adds to, so their values are not known here"
             raise UpdateConflict(detail, "changed_by_others", hint) from None
-        version = answer["system_version"]
-        self._count(session, version)
+        version = ack["system_version"]
+        self._count_updates(session, version)
         if version != update.version:
-            latest, foreign = self._counted
-            self._counted, update.version = (latest, max(foreign - 1, 0)), version
-        within = {"durable": 0.0, "pending": KEPT_LATE + answer.get("durable_within_ms", 0) / 1e3, "not_durable": float("inf")}
+            latest, foreign = self._observed
+            self._observed, update.version = (latest, max(foreign - 1, 0)), version
+        delays = {
+            "durable": 0.0,
+            "pending": DURABILITY_MARGIN + ack.get("durable_within_ms", 0) / 1e3,
+            "not_durable": float("inf"),
+        }
         # Without a store a session ends with its server, and is opened again from our copy.
-        update.kept_at = time.monotonic() + within[answer.get("durability", "durable")]
+        update.durable_at = time.monotonic() + delays[ack.get("durability", "durable")]
         self._log.append((self._version, update))
         self._version = version
         self._unsent.popleft()
         self._log_bytes += update.nbytes
-        self._shorten_log()
+        self._trim_log()
 
-    def _shorten_log(self) -> None:
+    def _trim_log(self) -> None:
         """Drops durable updates, and the oldest ones beyond the size limit. The latest update always stays."""
         now = time.monotonic()
-        while len(self._log) > 1 and (self._log[0][1].kept_at <= now or self._log_bytes > LOG_BYTES_MAX):
+        while len(self._log) > 1 and (self._log[0][1].durable_at <= now or self._log_bytes > MAX_LOG_BYTES):
             self._log_bytes -= self._log.popleft()[1].nbytes
 
-    def _name(self, update: Update) -> None:
+    def _assign_sequence(self, update: Update) -> None:
         self._sequence += 1
         update.sequence = self._sequence
 
@@ -293,7 +299,7 @@ class Session:
             if session != self._id:
                 return
             if isinstance(error, SessionGone):
-                if not self._comes_back(session):
+                if not self._is_draining(session):
                     self._id = None
             elif version == self._version:
                 self._rewind()
@@ -301,15 +307,15 @@ class Session:
     def _rewind(self) -> None:
         """Queues the log for replay. If the loss reaches further back, the session is reopened from our copy."""
         if not self._log:
-            return self.give_up()
+            return self.abandon()
         unsent = deque([*(update for _, update in self._log), *self._unsent])
         # One statement, so that Ctrl-C cannot separate the assignments.
         self._version, self._unsent, self._log, self._log_bytes = self._log[0][0], unsent, deque(), 0
 
-    def _comes_back(self, session: str) -> bool:
+    def _is_draining(self, session: str) -> bool:
         """Whether it has ended only because its server shuts down."""
         try:
-            return bool(self.server.ask("GET", f"sessions/{session}").get("end_reason") == "draining")
+            return bool(self.server.request_json("GET", f"sessions/{session}").get("end_reason") == "draining")
         except ConnectionLost:
             return True  # That will show when the server is back.
         except WeirError:

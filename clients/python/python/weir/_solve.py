@@ -11,15 +11,14 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Literal, NoReturn
+from typing import Any, Literal
 
 import numpy as np
-
+from weir._arrays import Array, Vector
 from weir._client import Client
-from weir._errors import InvalidOption, SessionGone, SolveError, error_of_problem, warn
-from weir._files import npy, npz
+from weir._errors import InvalidOption, SessionGone, SolveError, error_from_problem, warn
 from weir._http import Buffer, ConnectionLost, Response
-from weir._systems import Array, Vector
+from weir._npy import npy, npz
 
 Method = Literal["hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"]
 Preconditioner = Literal["none", "jacobi", "ilu", "amg"]
@@ -112,26 +111,26 @@ class Solution:
         return self.x[index]
 
     def __repr__(self) -> str:
-        by, bound = method_in_words(self.method, self.preconditioner), self.error_bound
+        method, bound = describe_method(self.method, self.preconditioner), self.error_bound
         kind = self.error_bound_kind
-        off = "error unknown" if kind == "none" else f"every entry within {bound:.2g} ({kind})"
+        bound_text = "error unknown" if kind == "none" else f"every entry within {bound:.2g} ({kind})"
         floor = " (the rounding floor, above the tolerance)" if self.rounding_limited else ""
         values = np.array2string(self.x, threshold=6, edgeitems=3, prefix="  x = ")
         lines = [
-            f"Solution of {len(self.x):,} unknowns by {by}, {self.iterations} iterations, {1e3 * self.elapsed:.3g} ms",
-            f"  relative residual {self.relative_residual:.2g}{floor}, {off}",
+            f"Solution of {len(self.x):,} unknowns by {method}, {self.iterations} iterations, {1e3 * self.elapsed:.3g} ms",
+            f"  relative residual {self.relative_residual:.2g}{floor}, {bound_text}",
             *(f"  {warning}" for warning in self.warnings),
             f"  x = {values}",
         ]
         return "\n".join(lines)
 
 
-def method_in_words(method: str, preconditioner: str) -> str:
+def describe_method(method: str, preconditioner: str) -> str:
     """What solves a system, for people."""
     return method if preconditioner == "none" else f"{method} with {preconditioner}"
 
 
-def options_of(
+def build_options(
     method: Method,
     preconditioner: Preconditioner | None,
     tolerance: float,
@@ -147,7 +146,7 @@ def options_of(
     options = {
         "method": method,
         "preconditioner": preconditioner,
-        "tolerance": number_of("tolerance", tolerance),
+        "tolerance": as_finite_float("tolerance", tolerance),
         "max_iterations": max_iterations and int(max_iterations),
         "time_budget_ms": max(1, round(1e3 * time_budget)) if time_budget and math.isfinite(time_budget) else None,
         "restart": restart and int(restart),
@@ -157,28 +156,32 @@ def options_of(
     return {name: value for name, value in options.items() if value is not None}
 
 
-OF_SCIPY = {"tol": "tolerance", "rtol": "tolerance", "maxiter": "max_iterations", "M": "preconditioner"}
+SCIPY_OPTION_NAMES = {"tol": "tolerance", "rtol": "tolerance", "maxiter": "max_iterations", "M": "preconditioner"}
 """Names of options there, and here."""
 
 
-def number_of(name: str, value: Any) -> float:
+def as_finite_float(name: str, value: Any) -> float:
     """Returns the value of an option as a float. Raises :class:`InvalidOption` unless it is a finite number."""
     if not isinstance(value, numbers.Real) or not math.isfinite(value):
         raise InvalidOption(f"{name}: expected a finite number, found {value!r}", "invalid_request")
     return float(value)
 
 
-def refuse_others(function: Callable[..., Any], options: Mapping[str, object]) -> None:
+def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, object]) -> None:
     """Raises a :class:`TypeError` for options that `function` does not have, with a suggestion."""
     parameters = inspect.signature(function).parameters.values()
     known = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
     for name in options:
-        meant = [OF_SCIPY[name]] if name in OF_SCIPY else difflib.get_close_matches(name, known, 1, 0.75)
-        hint = f"did you mean {meant[0]}?" if meant else f"its options are {', '.join(known)}"
+        matches = (
+            [SCIPY_OPTION_NAMES[name]]
+            if name in SCIPY_OPTION_NAMES
+            else difflib.get_close_matches(name, known, 1, 0.75)
+        )
+        hint = f"did you mean {matches[0]}?" if matches else f"its options are {', '.join(known)}"
         raise TypeError(f"weir.{function.__name__} has no option {name}: {hint}")
 
 
-def form_of(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], str]:
+def encode_system(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], str]:
     """A system as a form with files, and its content type. `A` is compressed."""
     arrays = {"indices": A.indices, "indptr": A.indptr, "data": A.data}
     matrix = npz(arrays | {"format": np.array(A.format.encode()), "shape": np.array(A.shape)})
@@ -194,25 +197,25 @@ def form_of(A: Any, b: Vector, options: dict[str, Any]) -> tuple[list[Buffer], s
 def solve_once(server: Client, A: Any, b: Vector, options: dict[str, Any]) -> Solution:
     """Has a server solve a checked system."""
     # Frames tell how it goes; x comes faster in binary.
-    of_stream = {"include_solution": False, "max_x_partial_entries": 0}
+    stream_options = {"include_solution": False, "max_x_partial_entries": 0}
     if server.address().key:
-        of_stream["linger_ms"] = LINGER_MS
-    body, content_type = form_of(A, b, of_stream | options)
+        stream_options["linger_ms"] = LINGER_MS
+    body, content_type = encode_system(A, b, stream_options | options)
 
     def attempt() -> Solution:
         response = server.request("POST", "solve-stream", body, content_type, "application/x-ndjson")
         try:
             # Ctrl-C passes here, too. When its listener has gone, the server ends the solve.
-            told = _Told(_frames(server, response))
+            summary = _SolveSummary(_frames(server, response))
         except BaseException:
-            server.hang_up()
+            server.close_connection()
             raise
         try:
-            return told.solution(server)
+            return summary.solution(server)
         except SessionGone as error:
             raise ConnectionLost("the solution was forgotten before it was read") from error
 
-    return server.insist(attempt)
+    return server.retry(attempt)
 
 
 def _frames(server: Client, response: Response) -> Iterator[dict[str, Any]]:
@@ -226,10 +229,10 @@ def _frames(server: Client, response: Response) -> Iterator[dict[str, Any]]:
         else:
             return
         target = f"sessions/{frame['session_id']}/stream?include_solution=false&from_sequence={frame['sequence'] + 1}"
-        response = server.insist(partial(server.request, "GET", target, accept="application/x-ndjson"))
+        response = server.retry(partial(server.request, "GET", target, accept="application/x-ndjson"))
 
 
-class _Told:
+class _SolveSummary:
     """What the frames of a solve say of its course."""
 
     def __init__(self, frames: Iterable[dict[str, Any]]) -> None:
@@ -268,15 +271,15 @@ class _Told:
             raise ConnectionLost(f"the server ended the solve: {self.end['detail']}")
         x = server.request("GET", f"sessions/{session}/solution", accept="application/octet-stream").read_floats()
         if reason != "converged":
-            problem = {"type": reason, "hint": WAYS_OUT.get(reason), **self.problem}
-            error = error_of_problem(problem, self.problem.get("detail") or self.end["detail"])
+            problem = {"type": reason, "hint": LIMIT_HINTS.get(reason), **self.problem}
+            error = error_from_problem(problem, self.problem.get("detail") or self.end["detail"])
             if isinstance(error, SolveError):
                 error.x = x if len(x) else None
             raise error
-        state = server.ask("GET", f"sessions/{session}/solution?indices=0")
+        state = server.request_json("GET", f"sessions/{session}/solution?indices=0")
         bound = state["error_bound"]
-        undetermined = undetermined_of(state)
-        self.warnings += doubts_about(state)
+        undetermined = parse_undetermined(state)
+        self.warnings += solution_warnings(state)
         for warning in self.warnings:
             warn(warning)
         return Solution(
@@ -296,27 +299,27 @@ class _Told:
         )
 
 
-WAYS_OUT = {"max_iterations": "raise max_iterations", "time_budget": "raise time_budget"}
+LIMIT_HINTS = {"max_iterations": "raise max_iterations", "time_budget": "raise time_budget"}
 """Where the caller has set the limit."""
 
 
-def undetermined_of(state: dict[str, Any]) -> tuple[Undetermined, ...]:
+def parse_undetermined(state: dict[str, Any]) -> tuple[Undetermined, ...]:
     """What a solution that a server describes leaves open."""
     parts = state.get("undetermined", ())
     return tuple(Undetermined(**{**part, "unknowns": tuple(part["unknowns"])}) for part in parts)
 
 
-def doubts_about(state: dict[str, Any]) -> list[str]:
+def solution_warnings(state: dict[str, Any]) -> list[str]:
     """What one should know before one relies on a solution that a server describes."""
-    undetermined = undetermined_of(state)
-    doubts = [_ambiguity(undetermined)] if undetermined else []
-    return doubts + ([state["accuracy_warning"]] if "accuracy_warning" in state else [])
+    undetermined = parse_undetermined(state)
+    messages = [_non_uniqueness_warning(undetermined)] if undetermined else []
+    return messages + ([state["accuracy_warning"]] if "accuracy_warning" in state else [])
 
 
-def _ambiguity(undetermined: Sequence[Undetermined]) -> str:
+def _non_uniqueness_warning(undetermined: Sequence[Undetermined]) -> str:
     part = undetermined[0]
     added = {"constant": "a constant", "arbitrary": "arbitrary"}.get(part.freedom, "multiples of one vector")
     names = ", ".join(f"x[{unknown}]" for unknown in part.unknowns[:5])
     more = f" and {part.count - 5:,} more" if part.count > 5 else ""
-    others = f"; {len(undetermined) - 1} more such parts" if len(undetermined) > 1 else ""
-    return f"A is singular and this is one of many solutions: {added} may be added to {names}{more}{others}"
+    other_parts = f"; {len(undetermined) - 1} more such parts" if len(undetermined) > 1 else ""
+    return f"A is singular and this is one of many solutions: {added} may be added to {names}{more}{other_parts}"

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any
 
 from weir._client import Client
-from weir._errors import Closed, Ended, SessionGone
+from weir._errors import AttachedSessionEnded, Closed, SessionGone
 from weir._http import Connection, ConnectionLost, Response
 from weir._session import Session
 from weir._solve import BoundKind
@@ -47,7 +47,7 @@ class State:
     strategy: str | None
 
 
-def state_of(frame: dict[str, Any]) -> State:
+def parse_state(frame: dict[str, Any]) -> State:
     """The state that an `iteration_update` announces."""
     bound = frame.get("error_bound", {"kind": "none"})
     return State(
@@ -62,34 +62,34 @@ def state_of(frame: dict[str, Any]) -> State:
     )
 
 
-def latest_problem(server: Client, session: str, latest_frame: int) -> dict[str, Any]:
+def latest_problem(server: Client, session: str, latest_sequence: int) -> dict[str, Any]:
     """The problem that a session has announced last; an empty one where it has announced none."""
     connection = server.connect()
     problem: dict[str, Any] = {}
     try:
         target = f"sessions/{session}/stream?include_solution=false&from_sequence=1"
-        for line in server.request("GET", target, accept="application/x-ndjson", over=connection).lines():
+        for line in server.request("GET", target, accept="application/x-ndjson", via=connection).lines():
             frame = json.loads(line)
             problem = frame.get("problem", problem)
             # Of a long history there are only the facts, and a `gap` after them.
-            if frame["type"] == "gap" or frame["sequence"] >= latest_frame:
+            if frame["type"] == "gap" or frame["sequence"] >= latest_sequence:
                 break
     finally:
         connection.close()
     return problem
 
 
-class Follower:
+class Subscription:
     """Follows a session over a connection of its own, and over lost connections without missing a frame."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
         self._connection: Connection | None = None
         self._is_stopped = False
-        self._followed = ""
-        self._next_frame = 0
-        self._end = ""
-        self._at_least = 0
+        self._subscribed_id = ""
+        self._next_sequence = 0
+        self._end_reason = ""
+        self._min_version = 0
         """States of earlier versions lack an update that was made here, and are skipped."""
         self._latest: State | None = None
 
@@ -98,11 +98,11 @@ class Follower:
         try:
             while not self._is_stopped:
                 for frame in self._frames():
-                    self._next_frame = frame["sequence"] + 1
+                    self._next_sequence = frame["sequence"] + 1
                     if frame["type"] == "restored":
-                        self._at_least, self._latest = self._session.look(), None
-                    elif frame["type"] == "iteration_update" and frame["system_version"] >= self._at_least:
-                        self._latest = state_of(frame)
+                        self._min_version, self._latest = self._session.synchronize(), None
+                    elif frame["type"] == "iteration_update" and frame["system_version"] >= self._min_version:
+                        self._latest = parse_state(frame)
                         yield self._latest
                     elif frame["type"] == "convergence_signal" and frame["converged"]:
                         # Updates of the first solve do not know yet whether they are its last.
@@ -110,8 +110,8 @@ class Follower:
                             self._latest = replace(self._latest, converged=True)
                             yield self._latest
                     elif frame["type"] == "end":
-                        self._end = frame["reason"]
-        except (Closed, Ended):
+                        self._end_reason = frame["reason"]
+        except (Closed, AttachedSessionEnded):
             pass
         finally:
             if self._connection is not None:
@@ -120,7 +120,7 @@ class Follower:
     def _frames(self) -> Iterator[dict[str, Any]]:
         """Those that come before the connection breaks."""
         try:
-            for line in self._session.use(self._listen).lines():
+            for line in self._session.execute(self._subscribe).lines():
                 frame = json.loads(line)
                 yield frame
                 if "outdated_ms" in frame:
@@ -134,19 +134,23 @@ class Follower:
         if self._connection is not None:
             self._connection.interrupt()
 
-    def _listen(self, session: str, version: int) -> Response:
+    def _subscribe(self, session: str, version: int) -> Response:
         server = self._session.server
         if self._connection is not None:
             self._connection.close()
         self._connection = server.connect()
         target = f"sessions/{session}/stream?include_solution=false&at_least={version}"
-        if session == self._followed:
-            target += f"&from_sequence={self._next_frame}"
+        if session == self._subscribed_id:
+            target += f"&from_sequence={self._next_sequence}"
         else:
-            self._at_least, self._latest = version, None
-        response = server.request("GET", target, accept="application/x-ndjson", over=self._connection)
+            self._min_version, self._latest = version, None
+        response = server.request("GET", target, accept="application/x-ndjson", via=self._connection)
         if response.status == 204:
             # All was read, and the end. A server that shuts down goes on with the session when it is back.
-            raise ConnectionLost("the server shuts down") if self._end == "draining" else SessionGone("it has ended")
-        self._followed = session
+            raise (
+                ConnectionLost("the server shuts down")
+                if self._end_reason == "draining"
+                else SessionGone("it has ended")
+            )
+        self._subscribed_id = session
         return response

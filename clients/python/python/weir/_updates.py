@@ -7,16 +7,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 import numpy as np
-
-from weir._files import npz
+from weir._arrays import Array, Vector
 from weir._http import Buffer
-from weir._systems import Array, Vector
+from weir._npy import npz
 
-EDITS_MAX = 1 << 20
+MAX_EDITS = 1 << 20
 """Of one update."""
 
-NONE: Array = np.empty(0, np.int64)
-NOTHING: Vector = np.empty(0)
+NO_INDICES: Array = np.empty(0, np.int64)
+NO_VALUES: Vector = np.empty(0)
 
 
 @dataclass(eq=False)
@@ -41,11 +40,11 @@ class Update:
     """
 
     edits: Mapping[str, Array]
-    undoing: Mapping[str, Array]
-    compares: bool = False
+    undo_edits: Mapping[str, Array]
+    is_conditional: bool = False
     sequence: int = 0
     version: int = 0
-    kept_at: float = 0.0
+    durable_at: float = 0.0
 
     @property
     def count(self) -> int:
@@ -56,12 +55,12 @@ class Update:
     def nbytes(self) -> int:
         return sum(array.nbytes for array in self.edits.values())
 
-    def form(self, source: str) -> tuple[str, list[Buffer], str]:
+    def to_request(self, source: str) -> tuple[str, list[Buffer], str]:
         """Returns the additional query parameters, the body and the content type of its request."""
-        if not self.compares:
+        if not self.is_conditional:
             return f"&source_node={source}&sequence={self.sequence}", npz(self.edits), "application/x-npz"
-        places = self.edits["matrix_rows"], self.edits["matrix_cols"]
-        columns = (*places, self.undoing["matrix_values"], self.edits["matrix_values"])
+        coords = self.edits["matrix_rows"], self.edits["matrix_cols"]
+        columns = (*coords, self.undo_edits["matrix_values"], self.edits["matrix_values"])
         entries = [
             {"row": row, "col": col, "old_value": before, "new_value": after}
             for row, col, before, after in zip(*(column.tolist() for column in columns), strict=True)
@@ -70,41 +69,47 @@ class Update:
         return "", [json.dumps(update).encode()], "application/json"
 
 
-def additions(indices: Array, values: Vector, before: Vector) -> list[Update]:
+def increment_updates(indices: Array, values: Vector, before: Vector) -> list[Update]:
     """Updates that add to entries of b, which were `before`."""
     return [
         Update(
             {"delta_indices": indices[part], "delta_values": values[part]},
             {"rhs_indices": indices[part], "rhs_values": before[part]},
         )
-        for part in _parts(len(indices), EDITS_MAX)
+        for part in _chunks(len(indices), MAX_EDITS)
     ]
 
 
-def sums(rows: Array, cols: Array, before: Vector, after: Vector) -> list[Update]:
+def compare_and_set_updates(rows: Array, cols: Array, before: Vector, after: Vector) -> list[Update]:
     """Updates that set entries of A to sums with what they were `before`, and only if that is what they are."""
     return [
-        Update(_edits(*place, after[part], NONE, NOTHING), _edits(*place, before[part], NONE, NOTHING), compares=True)
-        for part in _parts(len(rows), EDITS_MAX // 4)  # As text they take four times the room.
-        for place in [(rows[part], cols[part])]
+        Update(
+            _edits(*coords, after[part], NO_INDICES, NO_VALUES),
+            _edits(*coords, before[part], NO_INDICES, NO_VALUES),
+            is_conditional=True,
+        )
+        for part in _chunks(len(rows), MAX_EDITS // 4)  # As text they take four times the room.
+        for coords in [(rows[part], cols[part])]
     ]
 
 
-def settings(of_A: tuple[Array, Array, Vector, Vector], of_b: tuple[Array, Vector, Vector]) -> list[Update]:
+def set_updates(
+    A_changes: tuple[Array, Array, Vector, Vector], b_changes: tuple[Array, Vector, Vector]
+) -> list[Update]:
     """Updates that set entries of A and b, each given with its place, its value before, and its value now."""
     updates = []
-    for part in _parts(len(of_A[0]) + len(of_b[0]), EDITS_MAX):
-        rows, cols, were, are = (array[part] for array in of_A)
-        rest = slice(max(part.start - len(of_A[0]), 0), max(part.stop - len(of_A[0]), 0))
-        indices, before, after = (array[rest] for array in of_b)
-        updates.append(Update(_edits(rows, cols, are, indices, after), _edits(rows, cols, were, indices, before)))
+    for part in _chunks(len(A_changes[0]) + len(b_changes[0]), MAX_EDITS):
+        rows, cols, old, new = (array[part] for array in A_changes)
+        rest = slice(max(part.start - len(A_changes[0]), 0), max(part.stop - len(A_changes[0]), 0))
+        indices, before, after = (array[rest] for array in b_changes)
+        updates.append(Update(_edits(rows, cols, new, indices, after), _edits(rows, cols, old, indices, before)))
     return updates
 
 
-def _parts(count: int, most: int) -> list[slice]:
-    return [slice(start, start + most) for start in range(0, count, most)]
+def _chunks(count: int, size: int) -> list[slice]:
+    return [slice(start, start + size) for start in range(0, count, size)]
 
 
-def _edits(rows: Array, cols: Array, of_A: Vector, indices: Array, of_b: Vector) -> dict[str, Array]:
-    edits = {"matrix_rows": rows, "matrix_cols": cols, "matrix_values": of_A} if len(rows) else {}
-    return edits | ({"rhs_indices": indices, "rhs_values": of_b} if len(indices) else {})
+def _edits(rows: Array, cols: Array, A_values: Vector, indices: Array, b_values: Vector) -> dict[str, Array]:
+    edits = {"matrix_rows": rows, "matrix_cols": cols, "matrix_values": A_values} if len(rows) else {}
+    return edits | ({"rhs_indices": indices, "rhs_values": b_values} if len(indices) else {})

@@ -10,7 +10,7 @@ import numpy as np
 from scipy import sparse
 
 
-class Stepping:
+class ChangingGrid:
     """A grid of resistors, of which one entry in a hundred is another with each step; some come and go."""
 
     def __init__(self, seed: int, side: int = 15) -> None:
@@ -26,14 +26,16 @@ class Stepping:
         before = self.A.copy(), self.b.copy()
         for row, col in self._rng.choice(stored, len(stored) // 100, replace=False):
             # Never so much that the diagonal does not hold it.
-            self.A[row, col] = self.A[row, col] * self._rng.uniform(1, 1.02) if row == col else self._small()
+            self.A[row, col] = (
+                self.A[row, col] * self._rng.uniform(1, 1.02) if row == col else self._off_diagonal_value()
+            )
         row, col = self._rng.choice(len(self.b), 2, replace=False)
-        self.A[row, col] = self._small()
+        self.A[row, col] = self._off_diagonal_value()
         for index in self._rng.choice(len(self.b), max(len(self.b) // 100, 1), replace=False):
             self.b[index] = self._rng.standard_normal()
         return int((before[0] != self.A).sum() + (before[1] != self.b).sum())
 
-    def _small(self) -> float:
+    def _off_diagonal_value(self) -> float:
         return float(self._rng.choice([0.0, self._rng.uniform(-1.0, 0.0)]))
 
     def assert_solved_by(self, x: np.ndarray) -> None:
@@ -53,7 +55,7 @@ def wait_until(condition: Callable[[], Any]) -> None:
         assert time.monotonic() < deadline, "this never happens"
 
 
-def asked(url: str, target: str) -> Any:
+def get_json(url: str, target: str) -> Any:
     """What a server answers to a plain client."""
     connection = http.client.HTTPConnection(url.removeprefix("http://"))
     try:
@@ -75,19 +77,19 @@ def frames(url: str, session: str) -> Iterator[dict[str, Any]]:
         connection.close()
 
 
-class Counting:
+class AcceptedEntries:
     """Counts the entries of b and A that the one session of a server accepts, by its own account."""
 
     def __init__(self, url: str) -> None:
         self._url = url
-        (session,) = asked(url, "status")["sessions"]
+        (session,) = get_json(url, "status")["sessions"]
         self._session = session["session_id"]
         self._frames = frames(url, self._session)
         next(self._frames)
 
     def total(self) -> int:
         """Of everything that was accepted up to now."""
-        version, total = asked(self._url, f"status/{self._session}")["system_version"], 0
+        version, total = get_json(self._url, f"status/{self._session}")["system_version"], 0
         for frame in self._frames:
             if frame["type"] == "costs_accepted":
                 total += frame["costs"] + frame["entries"]

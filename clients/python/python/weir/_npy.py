@@ -11,10 +11,9 @@ from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
-
 from weir._http import Buffer
 
-SIZE_MAX = 0xFFFFFFFF
+MAX_ARCHIVE_BYTES = 0xFFFFFFFF
 """Most bytes of an array, and of an archive: beyond it they would need ZIP64."""
 
 
@@ -42,7 +41,7 @@ def npz(arrays: Mapping[str, np.ndarray[Any, Any]]) -> list[Buffer]:
     for key, array in arrays.items():
         head, data = npy(array)
         name, size = f"{key}.npy".encode(), len(head) + len(data)
-        if position + size > SIZE_MAX - 1024:
+        if position + size > MAX_ARCHIVE_BYTES - 1024:
             raise OverflowError("more than 4 GiB")
         # Version 2.0, no flags, stored, 1980-01-01; then the checksum, both sizes, and the length of the name.
         common = struct.pack("<5H3I2H", 20, 0, 0, 0, 0x21, zlib.crc32(data, zlib.crc32(head)), size, size, len(name), 0)

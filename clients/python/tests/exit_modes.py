@@ -10,33 +10,33 @@ import sys
 import weir
 from weir import _server
 
-WAYS = ["return", "exception", "SIGTERM", "SIGKILL", "_exit"]
+EXIT_MODES = ["return", "exception", "SIGTERM", "SIGKILL", "_exit"]
 
 
-def program(way: str) -> None:
+def solve_and_exit(mode: str) -> None:
     """Solves something, says where, and ends."""
     with weir.live([[4, 1], [1, 3]], [1, 2]) as system:
         assert len(system.x) == 2
         server = _server.current()
-        assert isinstance(server, _server.OwnServer)
+        assert isinstance(server, _server.PrivateServer)
         os.write(1, f"{server.process_id()}\n".encode())
-        if way == "exception":
+        if mode == "exception":
             raise RuntimeError("as it should be")
-        if way == "_exit":
+        if mode == "_exit":
             os._exit(3)
-        if way != "return":
-            os.kill(os.getpid(), signal.Signals[way])
+        if mode != "return":
+            os.kill(os.getpid(), signal.Signals[mode])
 
 
 def main() -> None:
-    at_once, rounds = int(sys.argv[1]), int(sys.argv[2])
+    concurrency, rounds = int(sys.argv[1]), int(sys.argv[2])
     for _ in range(rounds):
         children = []
-        for number in range(at_once):
+        for number in range(concurrency):
             child = os.fork()
             if child == 0:
                 sys.stderr = open(os.devnull, "w")
-                return program(WAYS[number % len(WAYS)])
+                return solve_and_exit(EXIT_MODES[number % len(EXIT_MODES)])
             children.append(child)
         for child in children:
             os.waitpid(child, 0)

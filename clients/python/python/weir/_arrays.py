@@ -6,19 +6,18 @@ from typing import Any
 
 import numpy as np
 from scipy import sparse
-
 from weir._errors import InvalidSystem
 
 Array = np.ndarray[Any, Any]
 Vector = np.ndarray[Any, np.dtype[np.float64]]
 
-OF_COMPLEX = (
+COMPLEX_HINT = (
     "solve for the real and the imaginary part of x together: "
     "scipy.sparse.block_array([[A.real, -A.imag], [A.imag, A.real]]) and numpy.concatenate([b.real, b.imag])"
 )
 
 
-def compressed_of(A: Any) -> Any:
+def as_compressed(A: Any) -> Any:
     """`A` as a SciPy array of compressed rows or columns with 64-bit floats; without a copy where it is one already.
 
     Raises
@@ -36,24 +35,24 @@ def compressed_of(A: Any) -> Any:
 def _compressed(A: Any) -> Any:
     """The same, of any numbers."""
     if not sparse.issparse(A):
-        A = sparse.csr_array(floats_of(A, "A", 2))
+        A = sparse.csr_array(as_floats(A, "A", 2))
     if A.ndim != 2 or A.shape[0] != A.shape[1]:
         raise InvalidSystem(f"expected a square matrix, found one of shape {A.shape}", "invalid_system")
     if A.dtype.kind == "c":
-        raise InvalidSystem("weir solves real systems, and A is complex", "invalid_system", OF_COMPLEX)
+        raise InvalidSystem("weir solves real systems, and A is complex", "invalid_system", COMPLEX_HINT)
     # Conversions between formats know the byte order of this machine alone.
     A = A.astype(np.float64, copy=False)
     return A if A.format in ("csr", "csc") else A.tocsr()
 
 
 def _check_finite(rows: Array, cols: Array, values: Vector) -> None:
-    wrong = np.flatnonzero(~np.isfinite(values))
-    if len(wrong):
-        place = f"A[{rows[wrong[0]]}, {cols[wrong[0]]}]"
-        raise InvalidSystem(f"expected finite numbers, and {place} is {values[wrong[0]]}", "invalid_system")
+    invalid = np.flatnonzero(~np.isfinite(values))
+    if len(invalid):
+        entry = f"A[{rows[invalid[0]]}, {cols[invalid[0]]}]"
+        raise InvalidSystem(f"expected finite numbers, and {entry} is {values[invalid[0]]}", "invalid_system")
 
 
-def vector_of(b: Any, rows: int) -> Vector:
+def as_vector(b: Any, rows: int) -> Vector:
     """`b` as a vector of 64-bit floats. A column counts as one, sparse or not.
 
     Raises
@@ -61,19 +60,19 @@ def vector_of(b: Any, rows: int) -> Vector:
     InvalidSystem
         `b` has another length, is not real, or not finite.
     """
-    vector = floats_of(b.toarray() if sparse.issparse(b) else b, "b")
+    vector = as_floats(b.toarray() if sparse.issparse(b) else b, "b")
     if vector.shape not in ((rows,), (rows, 1)):
         detail = f"expected b of shape ({rows},), as A has {rows} rows, found {vector.shape}"
         raise InvalidSystem(detail, "invalid_system")
     return vector.reshape(rows)
 
 
-def floats_of(values: Any, name: str, dimensions: int | None = None) -> Vector:
+def as_floats(values: Any, name: str, dimensions: int | None = None) -> Vector:
     """Finite 64-bit floats in the shape that `values` have; without a copy where they are that already."""
     try:
         array = np.asarray(values)
         if array.dtype.kind == "c":
-            raise InvalidSystem(f"weir solves real systems, and {name} is complex", "invalid_system", OF_COMPLEX)
+            raise InvalidSystem(f"weir solves real systems, and {name} is complex", "invalid_system", COMPLEX_HINT)
         floats: Vector = array.astype(np.float64, copy=False)
     except (TypeError, ValueError) as error:
         if isinstance(error, InvalidSystem):
@@ -82,13 +81,13 @@ def floats_of(values: Any, name: str, dimensions: int | None = None) -> Vector:
     if dimensions is not None and floats.ndim != dimensions:
         raise InvalidSystem(f"expected {name} to have {dimensions} dimensions, found {floats.ndim}", "invalid_system")
     if not np.isfinite(floats).all():
-        place = np.argwhere(~np.isfinite(floats))[0]
-        where = f"{name}[{', '.join(map(str, place))}]" if floats.ndim else name
-        raise InvalidSystem(f"expected finite numbers, and {where} is {array[tuple(place)]}", "invalid_system")
+        position = np.argwhere(~np.isfinite(floats))[0]
+        where = f"{name}[{', '.join(map(str, position))}]" if floats.ndim else name
+        raise InvalidSystem(f"expected finite numbers, and {where} is {array[tuple(position)]}", "invalid_system")
     return floats
 
 
-def indices_of(indices: Any, size: int) -> Array:
+def as_indices(indices: Any, size: int) -> Array:
     """Indices as numbers from 0, in the shape that they have. Slices, masks and negative ones are as in NumPy.
 
     Raises
@@ -111,9 +110,9 @@ def indices_of(indices: Any, size: int) -> Array:
         return np.empty(0, np.int64)
     if array.dtype.kind not in "iu":
         raise TypeError(f"expected an index, which is a whole number from 0, found {array.flat[0]}")
-    wrong = (array >= size) | (array < -size)
-    if wrong.any():
-        raise IndexError(f"index {array[wrong][0]} is out of range for {size} unknowns")
+    invalid = (array >= size) | (array < -size)
+    if invalid.any():
+        raise IndexError(f"index {array[invalid][0]} is out of range for {size} unknowns")
     array = array.astype(np.int64)
     return np.where(array < 0, array + size, array)
 
@@ -125,7 +124,7 @@ class Matrix:
     """
 
     def __init__(self, A: Any) -> None:
-        self._array = compressed_of(A).copy()
+        self._array = as_compressed(A).copy()
         self._array.sum_duplicates()
         self.size: int = self._array.shape[0]
 
@@ -134,9 +133,9 @@ class Matrix:
         """The matrix itself, not to be changed."""
         return self._array
 
-    def __getitem__(self, place: tuple[Array, Array]) -> Vector:
+    def __getitem__(self, coords: tuple[Array, Array]) -> Vector:
         """The values at `rows` and `cols`; 0 where nothing is stored."""
-        return _at(self._array, *place)
+        return _values_at(self._array, *coords)
 
     def set(self, rows: Array, cols: Array, values: Vector) -> Vector:
         """Sets entries, each of them once, and answers with what they were.
@@ -152,7 +151,7 @@ class Matrix:
         self._array.data[positions] = values
         return old
 
-    def become(self, A: Any) -> tuple[Array, Array, Vector, Vector]:
+    def replace_with(self, A: Any) -> tuple[Array, Array, Vector, Vector]:
         """Becomes equal to `A`. Answers with the entries that this changes: rows, columns, values before and after.
 
         O(nnz). Fastest where `A` has the format and the pattern of the matrix before.
@@ -164,42 +163,42 @@ class Matrix:
                 "invalid_system",
                 "open a system of another size with weir.live",
             )
-        held = self._array
-        new = new.asformat(held.format)
+        current = self._array
+        new = new.asformat(current.format)
         if not new.has_canonical_format:
             new = new.copy()
             new.sum_duplicates()
-        if np.array_equal(new.indptr, held.indptr) and np.array_equal(new.indices, held.indices):
-            positions = np.flatnonzero(new.data != held.data)
-            major = np.searchsorted(held.indptr, positions, "right") - 1
-            minor = held.indices[positions].astype(np.int64)
-            old, values = held.data[positions], new.data[positions]
-            rows, cols = (major, minor) if held.format == "csr" else (minor, major)
+        if np.array_equal(new.indptr, current.indptr) and np.array_equal(new.indices, current.indices):
+            positions = np.flatnonzero(new.data != current.data)
+            major = np.searchsorted(current.indptr, positions, "right") - 1
+            minor = current.indices[positions].astype(np.int64)
+            old, values = current.data[positions], new.data[positions]
+            rows, cols = (major, minor) if current.format == "csr" else (minor, major)
             # What is as it was is finite.
             _check_finite(rows, cols, values)
-            held.data[positions] = values
+            current.data[positions] = values
         else:
-            different = (new != held).tocoo()
+            different = (new != current).tocoo()
             rows, cols = different.row.astype(np.int64), different.col.astype(np.int64)
-            old, values = self[rows, cols], _at(new, rows, cols)
+            old, values = self[rows, cols], _values_at(new, rows, cols)
             _check_finite(rows, cols, values)
             self._array = new.copy()
         return rows, cols, old, values
 
     def _insert(self, rows: Array, cols: Array, positions: Array) -> None:
         """Stores zeros where nothing was stored."""
-        held = self._array
-        major, minor = (rows, cols) if held.format == "csr" else (cols, rows)
+        current = self._array
+        major, minor = (rows, cols) if current.format == "csr" else (cols, rows)
         order = np.lexsort((minor, major))
-        places = positions[order]
+        insert_at = positions[order]
         added = np.concatenate([[0], np.cumsum(np.bincount(major, minlength=self.size))])
-        indices, data = np.insert(held.indices, places, minor[order]), np.insert(held.data, places, 0.0)
-        array = type(held)((data, indices, held.indptr + added.astype(held.indptr.dtype)), shape=held.shape)
+        indices, data = np.insert(current.indices, insert_at, minor[order]), np.insert(current.data, insert_at, 0.0)
+        array = type(current)((data, indices, current.indptr + added.astype(current.indptr.dtype)), shape=current.shape)
         array.has_canonical_format = True
         self._array = array
 
 
-def _at(array: Any, rows: Array, cols: Array) -> Vector:
+def _values_at(array: Any, rows: Array, cols: Array) -> Vector:
     """The values of a matrix there; 0 where nothing is stored."""
     positions, is_stored = _find(array, rows, cols)
     values = np.zeros(len(positions))
@@ -215,11 +214,11 @@ def _find(array: Any, rows: Array, cols: Array) -> tuple[Array, Array]:
     major, minor = (rows, cols) if array.format == "csr" else (cols, rows)
     low, end = array.indptr[major].astype(np.int64), array.indptr[major + 1].astype(np.int64)
     high = end
-    while (open_ := low < high).any():
+    while (active := low < high).any():
         middle = (low + high) // 2
-        is_before = open_.copy()
-        is_before[open_] = array.indices[middle[open_]] < minor[open_]
-        low, high = np.where(is_before, middle + 1, low), np.where(open_ & ~is_before, middle, high)
+        is_before = active.copy()
+        is_before[active] = array.indices[middle[active]] < minor[active]
+        low, high = np.where(is_before, middle + 1, low), np.where(active & ~is_before, middle, high)
     is_stored = low < end
     is_stored[is_stored] = array.indices[low[is_stored]] == minor[is_stored]
     return low, is_stored
